@@ -30,20 +30,22 @@ spec:
   os: {distribution: debian, release: "12"}
 ` + "```" + `
 
-` + "`provisionr validate -f FILE`" + ` checks a manifest without a server; ` + "`provisionr plan -f FILE`" + ` says what it would change. Editors
-check it while you write with [schema/provisionr.schema.json](schema/provisionr.schema.json), as by this first line:
+` + "`provisionr validate -f FILE`" + ` checks a manifest without a server, and ` + "`provisionr plan -f FILE`" + ` shows what it would change.
+For completion and validation in your editor, use the [JSON Schema](schema/provisionr.schema.json):
 
 ` + "```yaml" + `
 # yaml-language-server: $schema=https://raw.githubusercontent.com/provisionr/provisionr/main/docs/schema/provisionr.schema.json
 ` + "```" + `
 
-Durations are written with a unit, as ` + "`30s`, `5m` or `1h30m`" + `. Fields that Provisionr writes itself, as ` + "`status`" + `,
-are shown by ` + "`provisionr get -o yaml`" + ` and cannot be set; ` + "`-o manifest`" + ` leaves them out.
-
-A field that is left out has its default, whatever the object said before. Only ` + "`size`" + ` stays as it is, because ` + "`provisionr scale`" + `
-changes it too. ` + "`plan` and `apply`" + ` begin with what that takes away or opens, on lines with an exclamation mark: machines, accounts,
-ssh keys, names, firewall rules. The objects of one request may stand in any order, and names and ranges may move between them:
-what counts is the state that all of them lead to.
+- Durations need a unit, as in ` + "`30s`" + ` or ` + "`1h30m`" + `.
+- Fields that the server sets, such as ` + "`status`" + `, are read-only. ` + "`provisionr get pools -o yaml`" + ` shows them;
+  ` + "`-o manifest`" + ` omits them.
+- A manifest replaces the object's whole spec, so an omitted field returns to its default. The exception is ` + "`size`" + `,
+  which keeps its current value because ` + "`provisionr scale`" + ` also changes it.
+- A plan first lists what the change would remove or expose, on lines marked with an exclamation mark: machines, accounts, SSH keys,
+  DNS names and firewall rules.
+- The objects in one request are validated and applied together. Their order does not matter, and a name or an address range can
+  move from one object to another.
 
 Kinds: `)
 	kinds := spec.Kinds()
@@ -102,7 +104,7 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 
 func typeOf(f protoreflect.FieldDescriptor) string {
 	if f.IsMap() {
-		return "keys with " + scalarType(f.MapValue()) + " values"
+		return "map of " + scalarType(f.MapValue())
 	}
 	if f.IsList() {
 		return "list of " + scalarType(f)
@@ -120,11 +122,11 @@ func scalarType(f protoreflect.FieldDescriptor) string {
 	case protoreflect.EnumKind:
 		return "`" + strings.Join(spec.EnumNames(f.Enum()), "`, `") + "`"
 	case protoreflect.StringKind:
-		return "text"
+		return "string"
 	case protoreflect.BoolKind:
-		return "true or false"
+		return "boolean"
 	case protoreflect.DoubleKind:
 		return "number"
 	}
-	return "whole number"
+	return "integer"
 }

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: agent/v1/agent.proto
 
-// Package agent.v1 is what servers and agents say to each other on port 7444.
-// An agent never receives a pool or a machine record, only a compiled projection of them.
+// Package agent.v1 is the protocol between agents and servers on port 7444. An agent never receives pool or machine records, only
+// the desired state compiled from them.
 
 package agentv1
 
@@ -80,8 +80,8 @@ func (ProofState) EnumDescriptor() ([]byte, []int) {
 
 type ConfirmRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ports of TCP on the machine's address that must be reached from outside. Each greets with a line: a line that begins with
-	// SSH- from sshd, one with the machine's id from the agent's own port 7446.
+	// The TCP ports to probe on the machine's address. Each must send a greeting line: sshd's starts with SSH-, and that of port
+	// 7446 contains the machine ID.
 	Ports         []uint32 `protobuf:"varint,1,rep,packed,name=ports,proto3" json:"ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -172,12 +172,13 @@ func (x *ConfirmResponse) GetReached() []*Reach {
 type Reach struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Port  uint32                 `protobuf:"varint,1,opt,name=port,proto3" json:"port,omitempty"`
-	// Observer is the name of a server or of the peer that tried; Address is where it came from.
+	// The name of the server or peer that made the attempt.
 	Observer string `protobuf:"bytes,2,opt,name=observer,proto3" json:"observer,omitempty"`
-	Address  string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Greeting is the first line that was read, at most 255 bytes.
+	// The source address of the attempt.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The first line received, at most 255 bytes.
 	Greeting string `protobuf:"bytes,4,opt,name=greeting,proto3" json:"greeting,omitempty"`
-	// Error says why there is none.
+	// Why no greeting was received.
 	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -292,7 +293,7 @@ func (x *SecretsRequest) GetSecrets() []*SecretRef {
 	return nil
 }
 
-// SecretRef names a value of a Secret without telling anything about it.
+// SecretRef identifies one revision of a Secret without revealing its value.
 type SecretRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -392,7 +393,7 @@ func (x *SecretsResponse) GetValues() [][]byte {
 
 type CertifyHostRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PublicKeys in the form of authorized_keys(5).
+	// Host keys in authorized_keys(5) format.
 	PublicKeys    []string `protobuf:"bytes,1,rep,name=public_keys,json=publicKeys,proto3" json:"public_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -437,9 +438,9 @@ func (x *CertifyHostRequest) GetPublicKeys() []string {
 
 type CertifyHostResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Certificates in the order of the request, in the form of the files named ...-cert.pub.
+	// Certificates in OpenSSH -cert.pub format, in request order.
 	Certificates []string `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
-	// RenewAt is when to ask anew.
+	// When to request new certificates.
 	RenewAt       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=renew_at,json=renewAt,proto3" json:"renew_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -492,7 +493,7 @@ func (x *CertifyHostResponse) GetRenewAt() *timestamppb.Timestamp {
 type FetchRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Sha256 []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// Offset to continue at.
+	// The byte offset at which to resume.
 	Offset        uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -545,7 +546,7 @@ func (x *FetchRequest) GetOffset() uint64 {
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// Size of the whole; in the first message.
+	// The total size in bytes. Set in the first message only.
 	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -598,10 +599,10 @@ func (x *FetchResponse) GetSize() uint64 {
 type JoinRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	MachineId string                 `protobuf:"bytes,1,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// Token is base64url of HMAC-SHA256 over machine id and attempt.
+	// The base64url HMAC-SHA256 of the machine ID and launch attempt.
 	Token   string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	Attempt uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Csr is PKCS #10 in DER, signed with the machine's key; its names are ignored.
+	// A PKCS #10 request in DER, signed with the machine's key. The names in it are ignored.
 	Csr           []byte `protobuf:"bytes,4,opt,name=csr,proto3" json:"csr,omitempty"`
 	AgentVersion  string `protobuf:"bytes,5,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -719,9 +720,9 @@ func (x *RenewRequest) GetCsr() []byte {
 
 type JoinResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Certificate is the chain in PEM, leaf first, roots left out.
+	// The chain in PEM, leaf first, without the roots.
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// ServerTime is the server's clock when it answered.
+	// The server's clock at the time of the response.
 	ServerTime    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=server_time,json=serverTime,proto3" json:"server_time,omitempty"`
 	Trust         *Trust                 `protobuf:"bytes,3,opt,name=trust,proto3" json:"trust,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -779,14 +780,14 @@ func (x *JoinResponse) GetTrust() *Trust {
 	return nil
 }
 
-// Trust is whom an agent believes and where it finds servers. It travels with every session.
+// Trust lists the CAs that an agent trusts and the servers it can connect to. It is sent in every session.
 type Trust struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version only ever grows.
+	// Never decreases.
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// Roots are CA certificates in PEM.
+	// CA certificates in PEM.
 	Roots []byte `protobuf:"bytes,2,opt,name=roots,proto3" json:"roots,omitempty"`
-	// Endpoints are host:port of port 7444 of every member, as reachable from the machine's network.
+	// The host:port of every server's agent listener, as reachable from the machine's network.
 	Endpoints     []string `protobuf:"bytes,3,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
 	ClusterId     string   `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -851,7 +852,7 @@ func (x *Trust) GetClusterId() string {
 	return ""
 }
 
-// AgentMessage is what an agent says within a session. The first message is Hello.
+// AgentMessage is sent by the agent during a session. The first message is Hello.
 type AgentMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -998,7 +999,7 @@ func (*AgentMessage_VerifyDone) isAgentMessage_Kind() {}
 
 func (*AgentMessage_Answer) isAgentMessage_Kind() {}
 
-// ServerMessage is what a server says within a session. The first message is Welcome.
+// ServerMessage is sent by the server during a session. The first message is Welcome.
 type ServerMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -1193,7 +1194,7 @@ func (*ServerMessage_Trust) isServerMessage_Kind() {}
 
 func (*ServerMessage_Ask) isServerMessage_Kind() {}
 
-// Ask wants one thing of an agent that is connected. The agent answers each with an Answer of the same id.
+// Ask is a request to a connected agent, which replies with an Answer that has the same ID.
 type Ask struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1351,7 +1352,7 @@ func (*Ask_Task) isAsk_Kind() {}
 type Answer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Error says why it could not be done; empty if it could.
+	// Why the request failed. Empty on success.
 	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// Types that are valid to be assigned to Kind:
 	//
@@ -1456,7 +1457,7 @@ type isAnswer_Kind interface {
 }
 
 type Answer_Reached struct {
-	// Reach of each port of a Probe.
+	// The result of a Probe, for each port.
 	Reached *ReachList `protobuf:"bytes,3,opt,name=reached,proto3,oneof"`
 }
 
@@ -1524,7 +1525,7 @@ func (x *ReachList) GetReached() []*Reach {
 	return nil
 }
 
-// Probe has the agent reach ports of a peer.
+// Probe asks the agent to connect to ports on a peer.
 type Probe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
@@ -1577,11 +1578,11 @@ func (x *Probe) GetPorts() []uint32 {
 	return nil
 }
 
-// Preview has the agent check its machine against another desired state, changing nothing.
+// Preview asks the agent to compare its machine with a proposed desired state, without changing anything.
 type Preview struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Desired *Desired               `protobuf:"bytes,1,opt,name=desired,proto3" json:"desired,omitempty"`
-	// Components that the desired state consists of, all of them.
+	// All components of the proposed state.
 	Components    []*Component `protobuf:"bytes,2,rep,name=components,proto3" json:"components,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1633,9 +1634,9 @@ func (x *Preview) GetComponents() []*Component {
 
 type PreviewResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Differences are the resources that would be changed, or cannot be checked, in the order in which they would be.
+	// The resources that would change or could not be checked, in apply order.
 	Differences []*ResourceChange `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
-	// Checked is how many resources were compared.
+	// The number of resources compared.
 	Checked       uint32 `protobuf:"varint,2,opt,name=checked,proto3" json:"checked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1685,8 +1686,8 @@ func (x *PreviewResult) GetChecked() uint32 {
 	return 0
 }
 
-// Upgrade has the agent replace itself by the program with the hash. It answers when the new one is about to start; the new
-// one says so by its session, and where that does not come the old one takes over again and its next report says why.
+// Upgrade asks the agent to replace itself with the binary that has this hash. The agent replies just before it restarts. If the
+// new agent opens no session, the old one is restored and reports the reason.
 type Upgrade struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
@@ -1739,11 +1740,11 @@ func (x *Upgrade) GetVersion() string {
 	return ""
 }
 
-// Reboot has the machine boot again.
+// Reboot asks the agent to reboot its machine.
 type Reboot struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// BootId that the machine is asked in: one that has another has booted already, and does not do so again.
+	// Reboot only if this is still the current boot ID, so that repeating the request is safe.
 	BootId        string `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2062,13 +2063,13 @@ func (x *TaskFile) GetError() string {
 	return ""
 }
 
-// Examine has the agent make checks now.
+// Examine asks the agent to run health checks immediately.
 type Examine struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Checks []*Check               `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
-	// Last is the command that tells machines that are to be interrupted after the others; empty where there is none.
+	// The pool's rollout.last command, if any.
 	Last []string `protobuf:"bytes,2,rep,name=last,proto3" json:"last,omitempty"`
-	// Leave is a command that is run before the machine goes away, at most for leave_within. Nothing else is asked with it.
+	// The pool's rollout.beforeLeaving command, limited by leave_within. Never combined with checks or last.
 	Leave         []string             `protobuf:"bytes,3,rep,name=leave,proto3" json:"leave,omitempty"`
 	LeaveWithin   *durationpb.Duration `protobuf:"bytes,4,opt,name=leave_within,json=leaveWithin,proto3" json:"leave_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2137,7 +2138,7 @@ type Examination struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Outcomes in the order of the checks.
 	Outcomes []*CheckOutcome `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
-	// Last says that the command of Examine.last succeeded.
+	// True if the Examine.last command succeeded.
 	Last          bool `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2191,7 +2192,7 @@ type CheckOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Holds bool                   `protobuf:"varint,2,opt,name=holds,proto3" json:"holds,omitempty"`
-	// Found is what was answered, at most 255 bytes.
+	// The check's output, at most 255 bytes.
 	Found         string `protobuf:"bytes,3,opt,name=found,proto3" json:"found,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2248,7 +2249,7 @@ func (x *CheckOutcome) GetFound() string {
 	return ""
 }
 
-// Check is one question about the machine; one of command, tcp, http and dns is set.
+// Check is a health check. Exactly one of command, tcp, http and dns is set.
 type Check struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2257,8 +2258,8 @@ type Check struct {
 	Http    string                 `protobuf:"bytes,4,opt,name=http,proto3" json:"http,omitempty"`
 	Dns     string                 `protobuf:"bytes,5,opt,name=dns,proto3" json:"dns,omitempty"`
 	Expect  string                 `protobuf:"bytes,6,opt,name=expect,proto3" json:"expect,omitempty"`
-	// On is all, any or one: with any and one it is the pool that has to be healthy, and no fault of a machine if the check does
-	// not hold on it.
+	// One of all, any or one. With any and one, the result is evaluated for the whole pool, and a failure does not degrade this
+	// machine.
 	On            string               `protobuf:"bytes,7,opt,name=on,proto3" json:"on,omitempty"`
 	Timeout       *durationpb.Duration `protobuf:"bytes,8,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	Retries       uint32               `protobuf:"varint,9,opt,name=retries,proto3" json:"retries,omitempty"`
@@ -2362,15 +2363,15 @@ func (x *Check) GetRetries() uint32 {
 type Hello struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	AgentVersion string                 `protobuf:"bytes,1,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
-	// BootId is /proc/sys/kernel/random/boot_id in a virtual machine; in a container it is made at the agent's first start after boot.
+	// In a virtual machine, /proc/sys/kernel/random/boot_id. In a container, generated when the agent first starts after boot.
 	BootId string `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// Have are the hashes of the components in the agent's cache.
+	// The hashes of the components in the agent's cache.
 	Have [][]byte `protobuf:"bytes,3,rep,name=have,proto3" json:"have,omitempty"`
-	// Clock is the agent's time when it sent this.
+	// The agent's clock at the time of sending.
 	Clock *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=clock,proto3" json:"clock,omitempty"`
-	// Program is the SHA-256 of the agent's own program; empty where it cannot be read.
+	// The SHA-256 of the agent binary. Empty if it cannot be read.
 	Program []byte `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
-	// TakesTurns says that the agent knows Desired.wait.
+	// True if the agent honours Desired.wait.
 	TakesTurns    bool `protobuf:"varint,6,opt,name=takes_turns,json=takesTurns,proto3" json:"takes_turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2508,17 +2509,17 @@ func (x *Welcome) GetTrust() *Trust {
 	return nil
 }
 
-// Desired is the machine's desired state: its components by hash. The agent asks by Want for those that it lacks.
+// Desired lists the components of a machine's desired state by hash. The agent requests missing components with Want.
 type Desired struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Hash is the SHA-256 over the sorted component names and hashes, but for those of readiness and without the machine's
-	// programs, which ask nothing of the machine.
+	// The SHA-256 of the sorted component names and hashes. It excludes peer readiness and the machine's programs, because changes
+	// to those need no converge run.
 	Hash []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
-	// PoolGeneration is the generation of the pool that this was compiled from.
+	// The pool generation that this state was compiled from.
 	PoolGeneration uint64          `protobuf:"varint,2,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
 	Components     []*ComponentRef `protobuf:"bytes,3,rep,name=components,proto3" json:"components,omitempty"`
-	// Wait says that what the machine serves must not be interrupted until a desired state comes that does not say so: steps that
-	// would, and the files that they depend on, are held back and told by Report.interrupts.
+	// If true, the agent defers disruptive steps and the files they depend on, and lists them in Report.interrupts, until it
+	// receives a Desired without this flag.
 	Wait          bool `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2584,10 +2585,10 @@ func (x *Desired) GetWait() bool {
 
 type ComponentRef struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is machine, pool, vpn, members/POOL/CHUNK or ready/POOL/CHUNK. The last is a MemberChunk of the ready members, which
-	// have an index only; it is missing where none is ready.
+	// One of machine, pool, vpn, members/POOL/CHUNK or ready/POOL/CHUNK. The last is a MemberChunk that lists only the indexes of
+	// ready members; it is omitted if none is ready.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Hash is the SHA-256 of the component's encoded body.
+	// The SHA-256 of the component's encoded body.
 	Hash          []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2681,7 +2682,7 @@ func (x *Want) GetHashes() [][]byte {
 	return nil
 }
 
-// Component is the body of a component. Its encoding is the message named by the component, deterministically marshalled.
+// Component is one part of a desired state. Its body is the deterministic encoding of the message type that its name implies.
 type Component struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
@@ -2734,43 +2735,45 @@ func (x *Component) GetBody() []byte {
 	return nil
 }
 
-// MachineComponent is what only this machine needs.
+// MachineComponent is the part of the desired state that is specific to one machine.
 type MachineComponent struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	MachineId string                 `protobuf:"bytes,1,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// Name is the slot, as zk-1; Fqdn has no final dot.
-	Name   string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The slot name, for example zk-1.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Has no trailing dot.
 	Fqdn   string `protobuf:"bytes,3,opt,name=fqdn,proto3" json:"fqdn,omitempty"`
 	Index  uint32 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	Pool   string `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
 	Domain string `protobuf:"bytes,6,opt,name=domain,proto3" json:"domain,omitempty"`
-	// Address is the machine's own, without prefix length; Cidr is its network's range.
+	// The machine's address, without a prefix length.
 	Address string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
-	Cidr    string `protobuf:"bytes,8,opt,name=cidr,proto3" json:"cidr,omitempty"`
-	// NtpServers are the servers to use, already defaulted.
+	// The address range of the machine's network.
+	Cidr string `protobuf:"bytes,8,opt,name=cidr,proto3" json:"cidr,omitempty"`
+	// The NTP servers, with defaults applied.
 	NtpServers []string `protobuf:"bytes,9,rep,name=ntp_servers,json=ntpServers,proto3" json:"ntp_servers,omitempty"`
-	// DnsServers are host:port of the cluster's authoritative servers as reachable from this machine.
+	// The host:port of the cluster's DNS servers, as reachable from this machine.
 	DnsServers []string `protobuf:"bytes,10,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"`
-	// HttpProxy for the package manager; empty means none.
+	// The proxy for the package manager, if any.
 	HttpProxy string `protobuf:"bytes,11,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
-	// Zones are the domains, forward and reverse, that the cluster answers for, without final dots.
+	// The forward and reverse domains that the cluster serves, without trailing dots.
 	Zones []string         `protobuf:"bytes,12,rep,name=zones,proto3" json:"zones,omitempty"`
 	Os    *OperatingSystem `protobuf:"bytes,13,opt,name=os,proto3" json:"os,omitempty"`
-	// PackageMirrors, ProxyEnvironment and NoProxy are the network's.
+	// This and the next two fields are copied from the Network.
 	PackageMirrors   map[string]string `protobuf:"bytes,14,rep,name=package_mirrors,json=packageMirrors,proto3" json:"package_mirrors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	ProxyEnvironment bool              `protobuf:"varint,15,opt,name=proxy_environment,json=proxyEnvironment,proto3" json:"proxy_environment,omitempty"`
 	NoProxy          []string          `protobuf:"bytes,16,rep,name=no_proxy,json=noProxy,proto3" json:"no_proxy,omitempty"`
-	// NtpPools stand for many servers each.
+	// NTP pool names.
 	NtpPools []string `protobuf:"bytes,17,rep,name=ntp_pools,json=ntpPools,proto3" json:"ntp_pools,omitempty"`
-	// SshAuthorities are public keys, in the form of authorized_keys(5), that sign user and host certificates.
+	// The CA keys for SSH user and host certificates, in authorized_keys(5) format.
 	SshAuthorities []string `protobuf:"bytes,18,rep,name=ssh_authorities,json=sshAuthorities,proto3" json:"ssh_authorities,omitempty"`
-	// Vpn is missing where the pool has none.
+	// Unset if the pool is not in a VPN.
 	Vpn *VpnMember `protobuf:"bytes,19,opt,name=vpn,proto3" json:"vpn,omitempty"`
-	// Programs that servers hold for this machine, by name, as wireguard: SHA-256 by GOARCH as NAME/GOARCH.
+	// The SHA-256 of each binary that the agent can fetch, keyed by NAME/GOARCH, for example wireguard/amd64.
 	Programs map[string][]byte `protobuf:"bytes,20,rep,name=programs,proto3" json:"programs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// SharedKernel says that the machine is a container: what is global to a host is not the machine's.
+	// True in a container, where host-wide kernel settings cannot be managed.
 	SharedKernel bool `protobuf:"varint,21,opt,name=shared_kernel,json=sharedKernel,proto3" json:"shared_kernel,omitempty"`
-	// ServerRanges are ranges that servers' connections to this machine come from, as far as known.
+	// The known source ranges of connections from the servers.
 	ServerRanges  []string `protobuf:"bytes,22,rep,name=server_ranges,json=serverRanges,proto3" json:"server_ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2960,19 +2963,19 @@ func (x *MachineComponent) GetServerRanges() []string {
 	return nil
 }
 
-// VpnMember is how this machine takes part in a WireGuard network. Its peers are the vpn component.
+// VpnMember is this machine's WireGuard configuration. Its peers are in VpnComponent.
 type VpnMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Cidr  string                 `protobuf:"bytes,2,opt,name=cidr,proto3" json:"cidr,omitempty"`
 	Port  uint32                 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
 	Mtu   uint32                 `protobuf:"varint,4,opt,name=mtu,proto3" json:"mtu,omitempty"`
-	// Address is empty until the machine's public key has been reported.
+	// Empty until the machine has reported its public key.
 	Address   string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	Gateway   bool   `protobuf:"varint,6,opt,name=gateway,proto3" json:"gateway,omitempty"`
 	Relay     bool   `protobuf:"varint,7,opt,name=relay,proto3" json:"relay,omitempty"`
 	BehindNat bool   `protobuf:"varint,8,opt,name=behind_nat,json=behindNat,proto3" json:"behind_nat,omitempty"`
-	// Routes are ranges behind the gateways.
+	// The ranges reachable through the gateways.
 	Routes        []string `protobuf:"bytes,9,rep,name=routes,proto3" json:"routes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3071,9 +3074,8 @@ func (x *VpnMember) GetRoutes() []string {
 	return nil
 }
 
-// VpnComponent is named vpn: what all machines of a pool know of the others in their WireGuard network. A machine leaves out
-// itself. Beyond the mesh limit relays know all nodes, and the others one relay, with the range of the Vpn among its routes,
-// and through it those with routes of their own.
+// VpnComponent lists the WireGuard peers of a pool's machines; each machine ignores its own entry. Above the mesh limit, relays
+// get all nodes. Other machines get one relay, which routes the whole VPN range, plus the nodes that have routes of their own.
 type VpnComponent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*VpnNode             `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -3120,22 +3122,22 @@ func (x *VpnComponent) GetNodes() []*VpnNode {
 
 type VpnNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is the slot, or the name of a VpnPeer.
+	// A slot name or a VpnPeer name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// MachineId is empty for a VpnPeer.
+	// Empty for a VpnPeer.
 	MachineId string `protobuf:"bytes,2,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
 	Pool      string `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
 	PublicKey string `protobuf:"bytes,4,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
-	// Endpoint is host:port; empty where others cannot begin a connection.
+	// The node's host:port. Empty if it cannot accept inbound connections.
 	Endpoint string `protobuf:"bytes,5,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
 	// Address within the VPN.
 	Address string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
-	// Routes are ranges behind the node.
+	// The ranges reachable through the node.
 	Routes    []string `protobuf:"bytes,7,rep,name=routes,proto3" json:"routes,omitempty"`
 	Gateway   bool     `protobuf:"varint,8,opt,name=gateway,proto3" json:"gateway,omitempty"`
 	Relay     bool     `protobuf:"varint,9,opt,name=relay,proto3" json:"relay,omitempty"`
 	BehindNat bool     `protobuf:"varint,10,opt,name=behind_nat,json=behindNat,proto3" json:"behind_nat,omitempty"`
-	// Via is the machine id of the relay that traffic goes through; empty for a peer of its own.
+	// The machine ID of the relay to use. Empty for a direct peer.
 	Via           string `protobuf:"bytes,11,opt,name=via,proto3" json:"via,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3300,7 +3302,7 @@ func (x *OperatingSystem) GetRelease() string {
 	return ""
 }
 
-// PoolComponent is what all machines of a pool share.
+// PoolComponent is the part of the desired state that all machines of a pool share.
 type PoolComponent struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3308,14 +3310,14 @@ type PoolComponent struct {
 	Packages     []*Package             `protobuf:"bytes,3,rep,name=packages,proto3" json:"packages,omitempty"`
 	Files        []*File                `protobuf:"bytes,4,rep,name=files,proto3" json:"files,omitempty"`
 	Users        []*User                `protobuf:"bytes,5,rep,name=users,proto3" json:"users,omitempty"`
-	// MaxClockOffset is the largest offset that counts as right time.
+	// The largest offset at which the clock proof passes.
 	MaxClockOffset *durationpb.Duration `protobuf:"bytes,6,opt,name=max_clock_offset,json=maxClockOffset,proto3" json:"max_clock_offset,omitempty"`
 	Firewall       *Firewall            `protobuf:"bytes,7,opt,name=firewall,proto3" json:"firewall,omitempty"`
 	Services       []*Service           `protobuf:"bytes,8,rep,name=services,proto3" json:"services,omitempty"`
 	Variables      map[string]string    `protobuf:"bytes,9,rep,name=variables,proto3" json:"variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Dns aliases of the pool, relative to the domain.
+	// The pool's DNS aliases, relative to the domain.
 	Aliases []string `protobuf:"bytes,10,rep,name=aliases,proto3" json:"aliases,omitempty"`
-	// Audit reports differences and touches nothing.
+	// Report differences without correcting them.
 	Audit     bool              `protobuf:"varint,11,opt,name=audit,proto3" json:"audit,omitempty"`
 	Downloads []*Download       `protobuf:"bytes,12,rep,name=downloads,proto3" json:"downloads,omitempty"`
 	Groups    []*Group          `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`
@@ -3324,14 +3326,14 @@ type PoolComponent struct {
 	Modules   []*KernelModule   `protobuf:"bytes,16,rep,name=modules,proto3" json:"modules,omitempty"`
 	Timezone  string            `protobuf:"bytes,17,opt,name=timezone,proto3" json:"timezone,omitempty"`
 	Locale    string            `protobuf:"bytes,18,opt,name=locale,proto3" json:"locale,omitempty"`
-	// Swap is missing where it is left as it is.
+	// Unset if swap is not managed.
 	Swap        *Swap         `protobuf:"bytes,19,opt,name=swap,proto3" json:"swap,omitempty"`
 	Filesystems []*Filesystem `protobuf:"bytes,20,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
 	Networking  *Networking   `protobuf:"bytes,21,opt,name=networking,proto3" json:"networking,omitempty"`
 	OsPolicy    *OsPolicy     `protobuf:"bytes,22,opt,name=os_policy,json=osPolicy,proto3" json:"os_policy,omitempty"`
-	// Profiles are named sets of further proofs.
+	// Named sets of additional proofs.
 	Profiles []string `protobuf:"bytes,23,rep,name=profiles,proto3" json:"profiles,omitempty"`
-	// Secrets that files and templates refer to, with their present revisions.
+	// The current revisions of the secrets that files and templates use.
 	Secrets       []*SecretRef `protobuf:"bytes,24,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	Roles         []string     `protobuf:"bytes,25,rep,name=roles,proto3" json:"roles,omitempty"`
 	Checks        []*Check     `protobuf:"bytes,26,rep,name=checks,proto3" json:"checks,omitempty"`
@@ -3822,7 +3824,7 @@ func (x *Download) GetStrip() uint32 {
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Gid 0 leaves the choice to the system.
+	// If 0, the system chooses the ID.
 	Gid           uint32 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
 	System        bool   `protobuf:"varint,3,opt,name=system,proto3" json:"system,omitempty"`
 	Absent        bool   `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
@@ -3892,7 +3894,7 @@ type Ssh struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PasswordLogin bool                   `protobuf:"varint,1,opt,name=password_login,json=passwordLogin,proto3" json:"password_login,omitempty"`
 	Settings      map[string]string      `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Certificates says that host keys are certified and user certificates accepted.
+	// True if host keys are signed and user certificates are accepted.
 	Certificates  bool `protobuf:"varint,3,opt,name=certificates,proto3" json:"certificates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4064,7 +4066,7 @@ func (x *Swap) GetPath() string {
 type Filesystem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// Disk is a number from 1, or 0 where device is given.
+	// The disk's number, starting at 1, or 0 if device is set.
 	Disk          uint32   `protobuf:"varint,2,opt,name=disk,proto3" json:"disk,omitempty"`
 	Device        string   `protobuf:"bytes,3,opt,name=device,proto3" json:"device,omitempty"`
 	Type          string   `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
@@ -4156,7 +4158,7 @@ func (x *Filesystem) GetLabel() string {
 
 type Networking struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Mtu 0 leaves it as it is.
+	// If 0, the MTU is not changed.
 	Mtu           uint32   `protobuf:"varint,1,opt,name=mtu,proto3" json:"mtu,omitempty"`
 	Addresses     []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	Routes        []*Route `protobuf:"bytes,3,rep,name=routes,proto3" json:"routes,omitempty"`
@@ -4277,7 +4279,7 @@ func (x *Route) GetMetric() uint32 {
 
 type OsPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// UnattendedUpgrades is empty, off, security or all.
+	// One of off, security or all. Empty if not managed.
 	UnattendedUpgrades string `protobuf:"bytes,1,opt,name=unattended_upgrades,json=unattendedUpgrades,proto3" json:"unattended_upgrades,omitempty"`
 	CoordinatedReboot  bool   `protobuf:"varint,2,opt,name=coordinated_reboot,json=coordinatedReboot,proto3" json:"coordinated_reboot,omitempty"`
 	Selinux            string `protobuf:"bytes,3,opt,name=selinux,proto3" json:"selinux,omitempty"`
@@ -4356,7 +4358,7 @@ type File struct {
 	//	*File_Directory
 	//	*File_Secret
 	Source isFile_Source `protobuf_oneof:"source"`
-	// Mode is the permission bits. Where it, owner or group is not given, that of what was there before us counts.
+	// Permission bits. If the mode, owner or group is unset, that of the original file is kept.
 	Mode          uint32 `protobuf:"varint,5,opt,name=mode,proto3" json:"mode,omitempty"`
 	Owner         string `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
 	Group         string `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
@@ -4531,13 +4533,13 @@ type User struct {
 	Groups  []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
 	Shell   string                 `protobuf:"bytes,5,opt,name=shell,proto3" json:"shell,omitempty"`
 	Absent  bool                   `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Uid 0 leaves the choice to the system.
+	// If 0, the system chooses the ID.
 	Uid    uint32   `protobuf:"varint,7,opt,name=uid,proto3" json:"uid,omitempty"`
 	Home   string   `protobuf:"bytes,8,opt,name=home,proto3" json:"home,omitempty"`
 	Group  string   `protobuf:"bytes,9,opt,name=group,proto3" json:"group,omitempty"`
 	Sudo   []string `protobuf:"bytes,10,rep,name=sudo,proto3" json:"sudo,omitempty"`
 	System bool     `protobuf:"varint,11,opt,name=system,proto3" json:"system,omitempty"`
-	// ExclusiveKeys says whether ssh_keys are the only ones. Not given, they are for an account that the agent made.
+	// Whether to remove keys that are not in ssh_keys. Default: true only for accounts that the agent created.
 	ExclusiveKeys *bool `protobuf:"varint,12,opt,name=exclusive_keys,json=exclusiveKeys,proto3,oneof" json:"exclusive_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4659,11 +4661,11 @@ func (x *User) GetExclusiveKeys() bool {
 
 type Firewall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Enabled false removes our table.
+	// If false, the agent removes its nftables table.
 	Enabled bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
-	// Rules include the one for ssh.
+	// Inbound rules, including the rule for SSH.
 	Rules []*FirewallRule `protobuf:"bytes,2,rep,name=rules,proto3" json:"rules,omitempty"`
-	// Egress rules; where there is none everything outbound is allowed. Cidrs and pools of theirs are destinations.
+	// Outbound rules, whose cidrs and pools are destinations. If empty, all outbound traffic is allowed.
 	Egress        []*FirewallRule `protobuf:"bytes,3,rep,name=egress,proto3" json:"egress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4723,18 +4725,18 @@ func (x *Firewall) GetEgress() []*FirewallRule {
 type FirewallRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Protocol is tcp or udp.
+	// Either tcp or udp.
 	Protocol string       `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	Ports    []*PortRange `protobuf:"bytes,3,rep,name=ports,proto3" json:"ports,omitempty"`
-	// Cidrs are source ranges; 0.0.0.0/0 and ::/0 stand for any.
+	// Source ranges. Any source is written as 0.0.0.0/0 and ::/0.
 	Cidrs []string `protobuf:"bytes,4,rep,name=cidrs,proto3" json:"cidrs,omitempty"`
-	// Pools are names of pools whose members are sources.
+	// Source pools, by name.
 	Pools []string `protobuf:"bytes,5,rep,name=pools,proto3" json:"pools,omitempty"`
-	// Machines are slots that are sources.
+	// Source machines, by slot name.
 	Machines []string `protobuf:"bytes,6,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Vpn makes the addresses of the machine's VPN, through its interface, sources.
+	// Match VPN addresses that arrive on the VPN interface.
 	Vpn bool `protobuf:"varint,7,opt,name=vpn,proto3" json:"vpn,omitempty"`
-	// Drop refuses instead; drop rules come before all others.
+	// Drop matching traffic. Drop rules are evaluated first.
 	Drop          bool `protobuf:"varint,8,opt,name=drop,proto3" json:"drop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4880,13 +4882,14 @@ func (x *PortRange) GetLast() uint32 {
 
 type Service struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name with its ending, as zookeeper.service.
+	// The unit name with its suffix, for example zookeeper.service.
 	Name      string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Running   bool     `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
 	Enabled   bool     `protobuf:"varint,3,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
-	// Content of the whole unit, and of a drop-in; nil where they are the system's.
-	Content       *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
+	// The complete unit file. If unset, the system's unit is used.
+	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
+	// The content of a drop-in file, if any.
 	Override      *string `protobuf:"bytes,6,opt,name=override,proto3,oneof" json:"override,omitempty"`
 	Masked        bool    `protobuf:"varint,7,opt,name=masked,proto3" json:"masked,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5025,24 +5028,24 @@ func (x *MemberChunk) GetMembers() []*Member {
 	return nil
 }
 
-// Member is a slot as its pool's machines and the pools that refer to it see it.
+// Member describes a slot to the machines of its pool and of pools that refer to it.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Fqdn  string                 `protobuf:"bytes,2,opt,name=fqdn,proto3" json:"fqdn,omitempty"`
 	Index uint32                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// Address is empty until claimed.
+	// Empty until an address is assigned.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
-	// MachineId of the holder.
+	// The ID of the machine in the slot.
 	MachineId string `protobuf:"bytes,5,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// Ready members are answered under the pool's aliases. Not sent within members/POOL/CHUNK: see ComponentRef.
+	// True if the pool's DNS aliases include this member. Not set in members/POOL/CHUNK; see ComponentRef.
 	Ready bool `protobuf:"varint,6,opt,name=ready,proto3" json:"ready,omitempty"`
-	// VpnAddress of a machine that VpnComponent leaves out: see there.
+	// Set for machines that VpnComponent omits because of the mesh limit.
 	VpnAddress string `protobuf:"bytes,7,opt,name=vpn_address,json=vpnAddress,proto3" json:"vpn_address,omitempty"`
-	// FurtherAddresses are those beside address, as of another family. The member's names have them too, and each points back.
-	// Desired.hash leaves them out: they ask nothing of a machine.
+	// Additional addresses, such as IPv6, which also get forward and reverse DNS records. They are excluded from Desired.hash
+	// because they need no converge run.
 	FurtherAddresses []string `protobuf:"bytes,8,rep,name=further_addresses,json=furtherAddresses,proto3" json:"further_addresses,omitempty"`
-	// Leaving members are there still, and are to be reached, but no file lists them any more.
+	// True if the member is being removed. It must stay reachable, but templates no longer list it.
 	Leaving       bool `protobuf:"varint,9,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5141,29 +5144,29 @@ func (x *Member) GetLeaving() bool {
 	return false
 }
 
-// Report is what changed since the last report. The agent keeps it until ReportAck.
+// Report contains the changes since the previous report. The agent retains it until it receives a ReportAck.
 type Report struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// DesiredHash and PoolGeneration are of the state that the last finished run converged to.
+	// This and pool_generation identify the state that the last completed run converged to.
 	DesiredHash    []byte `protobuf:"bytes,2,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
 	PoolGeneration uint64 `protobuf:"varint,3,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
 	Converged      bool   `protobuf:"varint,4,opt,name=converged,proto3" json:"converged,omitempty"`
-	// Message is the first error of the run, or what the run is doing now.
+	// The run's first error, or its current activity.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	// Proofs whose outcome changed, about this machine and its peers.
 	Proofs []*Proof `protobuf:"bytes,6,rep,name=proofs,proto3" json:"proofs,omitempty"`
-	// Changes that runs made since the last report.
+	// The changes made since the previous report.
 	Changes      []*ResourceChange `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`
 	AgentVersion string            `protobuf:"bytes,8,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
-	// Facts, where they changed or the session is new.
+	// Set at the start of a session and whenever the facts change.
 	Facts *Facts `protobuf:"bytes,9,opt,name=facts,proto3" json:"facts,omitempty"`
-	// ProvenHash is the hash of the desired state that the agent had converged to when it began its newest whole set of proofs:
-	// what it has not reported as changed since holds for that state. Empty before the first set.
+	// The hash of the desired state that was in effect when the latest full round of proofs started. Earlier results that were not
+	// reported again also apply to that state. Empty before the first round.
 	ProvenHash []byte `protobuf:"bytes,10,opt,name=proven_hash,json=provenHash,proto3,oneof" json:"proven_hash,omitempty"`
-	// Interrupts is what is held back because of Desired.wait, as "restart zookeeper.service", at most 16.
+	// Up to 16 steps deferred because of Desired.wait, for example "restart zookeeper.service".
 	Interrupts []string `protobuf:"bytes,11,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
-	// Failed says that message is an error, which the agent goes on trying to get over.
+	// True if message describes an error. The agent keeps retrying.
 	Failed        bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5283,13 +5286,13 @@ func (x *Report) GetFailed() bool {
 	return false
 }
 
-// Facts are what the agent says about its machine.
+// Facts is the system information that an agent reports.
 type Facts struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	OsRelease    string                 `protobuf:"bytes,1,opt,name=os_release,json=osRelease,proto3" json:"os_release,omitempty"`
 	Kernel       string                 `protobuf:"bytes,2,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	Architecture string                 `protobuf:"bytes,3,opt,name=architecture,proto3" json:"architecture,omitempty"`
-	// SshHostKeys in the form of authorized_keys(5) without comments.
+	// Public host keys in authorized_keys(5) format, without comments.
 	SshHostKeys    []string `protobuf:"bytes,4,rep,name=ssh_host_keys,json=sshHostKeys,proto3" json:"ssh_host_keys,omitempty"`
 	VpnPublicKey   string   `protobuf:"bytes,5,opt,name=vpn_public_key,json=vpnPublicKey,proto3" json:"vpn_public_key,omitempty"`
 	RebootRequired string   `protobuf:"bytes,6,opt,name=reboot_required,json=rebootRequired,proto3" json:"reboot_required,omitempty"`
@@ -5431,9 +5434,9 @@ func (x *ReportAck) GetSequence() uint64 {
 
 type Proof struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Assumption is its column, as dns.forward.
+	// The name of the assumption, for example dns.forward.
 	Assumption string `protobuf:"bytes,1,opt,name=assumption,proto3" json:"assumption,omitempty"`
-	// Machine is the id of the machine that the proof is about.
+	// The ID of the machine that was checked.
 	Machine       string     `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	State         ProofState `protobuf:"varint,3,opt,name=state,proto3,enum=agent.v1.ProofState" json:"state,omitempty"`
 	Expected      string     `protobuf:"bytes,4,opt,name=expected,proto3" json:"expected,omitempty"`
@@ -5518,18 +5521,18 @@ func (x *Proof) GetRemedy() string {
 // ResourceChange is one repair or change that converge made.
 type ResourceChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Resource is kind/name, as file//etc/motd.
+	// The resource as KIND/NAME, for example file//etc/motd.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Diff is at most 4 KiB, secrets redacted.
+	// At most 4 KiB, with secrets redacted.
 	Diff string `protobuf:"bytes,2,opt,name=diff,proto3" json:"diff,omitempty"`
-	// Drift says that the resource had been right before under the same desired state.
+	// True if the resource previously matched the same desired state.
 	Drift bool                   `protobuf:"varint,3,opt,name=drift,proto3" json:"drift,omitempty"`
 	At    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
-	// Error says why the change failed; empty if it did not.
+	// Why the change failed. Empty on success.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	// Audit says that the difference was only looked at.
+	// True if the difference was reported but not corrected.
 	Audit bool `protobuf:"varint,6,opt,name=audit,proto3" json:"audit,omitempty"`
-	// Interrupts says what of the machine's service the change would interrupt; empty for nothing.
+	// The disruption that the change would cause, if any.
 	Interrupts    string `protobuf:"bytes,7,opt,name=interrupts,proto3" json:"interrupts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5848,7 +5851,7 @@ func (*ExecOutput_Exit) isExecOutput_Event() {}
 
 func (*ExecOutput_Error) isExecOutput_Event() {}
 
-// Verify asks for all proofs anew; VerifyDone answers after they were reported and acknowledged.
+// Verify asks the agent to rerun all proofs. It sends VerifyDone once the results are acknowledged.
 type Verify struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`

@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: agent/v1/agent.proto
 
-// Package agent.v1 is what servers and agents say to each other on port 7444.
-// An agent never receives a pool or a machine record, only a compiled projection of them.
+// Package agent.v1 is the protocol between agents and servers on port 7444. An agent never receives pool or machine records, only
+// the desired state compiled from them.
 
 package agentv1
 
@@ -37,20 +37,20 @@ const (
 //
 // AgentService is called by agents only. Join takes no client certificate; Renew and Session need one.
 type AgentServiceClient interface {
-	// Join trades the one-time token of the machine's user-data for a certificate.
+	// Join exchanges the one-time token in the machine's user-data for a certificate.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// Renew issues a new certificate for the same key.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Session is the machine's lasting stream. A newer session of the same machine ends the older one.
+	// Session is the agent's long-lived stream. A new session for the same machine closes the previous one.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AgentMessage, ServerMessage], error)
-	// Confirm is called on a fresh connection, to show that the machine still reaches a server. The server has the asked ports
-	// of the machine's address reached from outside: by itself, else by peers of the machine.
+	// Confirm checks connectivity after a risky change. The agent calls it on a new connection, and the server probes the requested
+	// ports on the machine, directly or through the machine's peers.
 	Confirm(ctx context.Context, in *ConfirmRequest, opts ...grpc.CallOption) (*ConfirmResponse, error)
-	// Secrets answers the values that the machine's desired state refers to. What it does not refer to is denied.
+	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(ctx context.Context, in *SecretsRequest, opts ...grpc.CallOption) (*SecretsResponse, error)
 	// CertifyHost signs the machine's SSH host keys for its names and addresses.
 	CertifyHost(ctx context.Context, in *CertifyHostRequest, opts ...grpc.CallOption) (*CertifyHostResponse, error)
-	// Fetch streams a program that the servers hold, by the SHA-256 of its content: an agent or a helper of one.
+	// Fetch streams an agent or helper binary, identified by its SHA-256.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
 }
 
@@ -150,20 +150,20 @@ type AgentService_FetchClient = grpc.ServerStreamingClient[FetchResponse]
 //
 // AgentService is called by agents only. Join takes no client certificate; Renew and Session need one.
 type AgentServiceServer interface {
-	// Join trades the one-time token of the machine's user-data for a certificate.
+	// Join exchanges the one-time token in the machine's user-data for a certificate.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// Renew issues a new certificate for the same key.
 	Renew(context.Context, *RenewRequest) (*JoinResponse, error)
-	// Session is the machine's lasting stream. A newer session of the same machine ends the older one.
+	// Session is the agent's long-lived stream. A new session for the same machine closes the previous one.
 	Session(grpc.BidiStreamingServer[AgentMessage, ServerMessage]) error
-	// Confirm is called on a fresh connection, to show that the machine still reaches a server. The server has the asked ports
-	// of the machine's address reached from outside: by itself, else by peers of the machine.
+	// Confirm checks connectivity after a risky change. The agent calls it on a new connection, and the server probes the requested
+	// ports on the machine, directly or through the machine's peers.
 	Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error)
-	// Secrets answers the values that the machine's desired state refers to. What it does not refer to is denied.
+	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error)
 	// CertifyHost signs the machine's SSH host keys for its names and addresses.
 	CertifyHost(context.Context, *CertifyHostRequest) (*CertifyHostResponse, error)
-	// Fetch streams a program that the servers hold, by the SHA-256 of its content: an agent or a helper of one.
+	// Fetch streams an agent or helper binary, identified by its SHA-256.
 	Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
 	mustEmbedUnimplementedAgentServiceServer()
 }

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: member/v1/member.proto
 
-// Package member.v1 is what servers of one cluster say to each other on port 7445, beside Raft.
+// Package member.v1 is the protocol between the servers of a cluster. It shares port 7445 with Raft.
 
 package memberv1
 
@@ -119,7 +119,7 @@ func (x *ProposeResponse) GetResults() []*Result {
 type Result struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version *v11.Version           `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// ErrorKind and ErrorMessage of a refused command; the command changed nothing.
+	// The error fields are set if the command was rejected, in which case it changed nothing.
 	ErrorKind     string `protobuf:"bytes,2,opt,name=error_kind,json=errorKind,proto3" json:"error_kind,omitempty"`
 	ErrorMessage  string `protobuf:"bytes,3,opt,name=error_message,json=errorMessage,proto3" json:"error_message,omitempty"`
 	ErrorHint     string `protobuf:"bytes,4,opt,name=error_hint,json=errorHint,proto3" json:"error_hint,omitempty"`
@@ -187,7 +187,7 @@ func (x *Result) GetErrorHint() string {
 
 type ReadIndexRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Verify confirms leadership with a quorum.
+	// Confirm leadership with a quorum first.
 	Verify        bool `protobuf:"varint,1,opt,name=verify,proto3" json:"verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -276,7 +276,7 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 
 type SessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Revision that the caller knows; the list is left out where it is still the same.
+	// The revision that the caller last saw. If it is still current, the response omits the list.
 	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -757,7 +757,7 @@ func (*ChangeServersResponse) Descriptor() ([]byte, []int) {
 
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// To is a member with a vote; empty for the one that has caught up best.
+	// The name of a voting member. Default: the most up-to-date one.
 	To            string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -884,7 +884,7 @@ type Instance struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ProviderId string                 `protobuf:"bytes,1,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
 	MachineId  string                 `protobuf:"bytes,2,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// State is starting, running, stopped, or gone.
+	// One of starting, running, stopped or gone.
 	State         string      `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	Address       string      `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	Address6      string      `protobuf:"bytes,5,opt,name=address6,proto3" json:"address6,omitempty"`
@@ -1021,7 +1021,7 @@ type PruneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Provider  string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
 	MachineId string                 `protobuf:"bytes,2,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// Keep is the provider's id of the instance that stays.
+	// The provider's ID of the instance to keep.
 	Keep          string `protobuf:"bytes,3,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1118,7 +1118,7 @@ type LaunchRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
 	Request  *v11.LaunchRequest     `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
-	// UserData rendered by the leader: it holds the one-time token and is never stored.
+	// Rendered by the leader. It contains the one-time join token and is never stored.
 	UserData      []byte `protobuf:"bytes,3,opt,name=user_data,json=userData,proto3" json:"user_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1427,7 +1427,7 @@ func (x *EnsureNetworkRequest) GetNetwork() *v11.Network {
 	return nil
 }
 
-// FirewallRequest says what may reach the machines of a pool.
+// FirewallRequest describes the inbound traffic to allow to a pool's machines.
 type FirewallRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
@@ -1516,10 +1516,10 @@ func (x *FirewallRequest) GetRules() []*FirewallRule {
 type FirewallRule struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Protocol string                 `protobuf:"bytes,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// First and Last port; both are 0 where the protocol has none.
+	// The first port of the inclusive range. Both ends are 0 for protocols without ports.
 	First uint32 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
 	Last  uint32 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
-	// From is a range of addresses, Pool the pool whose machines are the source: one of them is set.
+	// The source range. Exactly one of from and pool is set.
 	From          string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	Pool          string `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1850,7 +1850,7 @@ func (*DeleteFirewallResponse) Descriptor() ([]byte, []int) {
 type KeptDisksRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
-	// Slot whose disks are meant; empty for all.
+	// Restricts the result to one slot. Default: all slots.
 	Slot          string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2036,7 +2036,7 @@ type JoinRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TokenId string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	Secret  []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Csr is PKCS #10 in DER.
+	// A PKCS #10 request in DER.
 	Csr           []byte      `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`
 	Member        *v11.Member `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: member/v1/member.proto
 
-// Package member.v1 is what servers of one cluster say to each other on port 7445, beside Raft.
+// Package member.v1 is the protocol between the servers of a cluster. It shares port 7445 with Raft.
 
 package memberv1
 
@@ -42,24 +42,24 @@ const (
 //
 // MemberService is called by members only, with their server certificates.
 type MemberServiceClient interface {
-	// Propose commits requests on the leader and answers their results, in order.
+	// Propose commits requests on the leader and returns their results in order.
 	Propose(ctx context.Context, in *ProposeRequest, opts ...grpc.CallOption) (*ProposeResponse, error)
-	// ReadIndex answers an index that includes all that was committed before the call.
+	// ReadIndex returns a log index that covers everything committed before the call.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Sessions answers which machines have a session with this member.
+	// Sessions lists the machines whose agents are connected to this member.
 	Sessions(ctx context.Context, in *SessionsRequest, opts ...grpc.CallOption) (*SessionsResponse, error)
 	// Exec runs a command on a machine that has a session with this member.
 	Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[v1.ExecResponse], error)
-	// Verify has a machine with a session at this member prove its assumptions anew.
+	// Verify reruns the proofs of a machine that is connected to this member.
 	Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (*VerifyResponse, error)
-	// Ask asks an agent that has a session with this member.
+	// Ask forwards a request to an agent that is connected to this member.
 	Ask(ctx context.Context, in *AskRequest, opts ...grpc.CallOption) (*v11.Answer, error)
-	// Status answers the member's view of itself.
+	// Status returns this member's own status.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*v1.MemberStatus, error)
 	// AddServer and RemoveServer change the Raft configuration on the leader.
 	AddServer(ctx context.Context, in *AddServerRequest, opts ...grpc.CallOption) (*ChangeServersResponse, error)
 	RemoveServer(ctx context.Context, in *RemoveServerRequest, opts ...grpc.CallOption) (*ChangeServersResponse, error)
-	// TransferLeadership has the leader hand over to another member.
+	// TransferLeadership moves leadership to another member.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Restore replaces the whole state on the leader.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[v1.SnapshotChunk, v1.WriteResponse], error)
@@ -201,24 +201,24 @@ type MemberService_RestoreClient = grpc.ClientStreamingClient[v1.SnapshotChunk, 
 //
 // MemberService is called by members only, with their server certificates.
 type MemberServiceServer interface {
-	// Propose commits requests on the leader and answers their results, in order.
+	// Propose commits requests on the leader and returns their results in order.
 	Propose(context.Context, *ProposeRequest) (*ProposeResponse, error)
-	// ReadIndex answers an index that includes all that was committed before the call.
+	// ReadIndex returns a log index that covers everything committed before the call.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Sessions answers which machines have a session with this member.
+	// Sessions lists the machines whose agents are connected to this member.
 	Sessions(context.Context, *SessionsRequest) (*SessionsResponse, error)
 	// Exec runs a command on a machine that has a session with this member.
 	Exec(*ExecRequest, grpc.ServerStreamingServer[v1.ExecResponse]) error
-	// Verify has a machine with a session at this member prove its assumptions anew.
+	// Verify reruns the proofs of a machine that is connected to this member.
 	Verify(context.Context, *VerifyRequest) (*VerifyResponse, error)
-	// Ask asks an agent that has a session with this member.
+	// Ask forwards a request to an agent that is connected to this member.
 	Ask(context.Context, *AskRequest) (*v11.Answer, error)
-	// Status answers the member's view of itself.
+	// Status returns this member's own status.
 	Status(context.Context, *StatusRequest) (*v1.MemberStatus, error)
 	// AddServer and RemoveServer change the Raft configuration on the leader.
 	AddServer(context.Context, *AddServerRequest) (*ChangeServersResponse, error)
 	RemoveServer(context.Context, *RemoveServerRequest) (*ChangeServersResponse, error)
-	// TransferLeadership has the leader hand over to another member.
+	// TransferLeadership moves leadership to another member.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Restore replaces the whole state on the leader.
 	Restore(grpc.ClientStreamingServer[v1.SnapshotChunk, v1.WriteResponse]) error
@@ -545,7 +545,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ProviderService is what the owner of a host-bound provider does for the leader.
+// ProviderService lets the leader call a provider that runs only on another member's host.
 type ProviderServiceClient interface {
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Instance], error)
 	Launch(ctx context.Context, in *LaunchRequest, opts ...grpc.CallOption) (*Instance, error)
@@ -713,7 +713,7 @@ func (c *providerServiceClient) DeleteKeptDisk(ctx context.Context, in *DeleteKe
 // All implementations must embed UnimplementedProviderServiceServer
 // for forward compatibility.
 //
-// ProviderService is what the owner of a host-bound provider does for the leader.
+// ProviderService lets the leader call a provider that runs only on another member's host.
 type ProviderServiceServer interface {
 	List(*ListRequest, grpc.ServerStreamingServer[Instance]) error
 	Launch(context.Context, *LaunchRequest) (*Instance, error)

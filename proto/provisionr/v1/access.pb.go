@@ -24,16 +24,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Role is what a caller may do. Each role may do all that the roles before it may.
+// Role is a set of permissions. Each role includes the roles listed before it.
 type Role int32
 
 const (
 	Role_ROLE_UNSPECIFIED Role = 0
-	// Viewer reads.
+	// Can read.
 	Role_ROLE_VIEWER Role = 1
-	// Operator changes pools and machines and runs commands on machines.
+	// Can change pools and machines, and run commands on machines.
 	Role_ROLE_OPERATOR Role = 2
-	// Admin changes who may do what, and the cluster itself.
+	// Can manage access and the cluster itself.
 	Role_ROLE_ADMIN Role = 3
 )
 
@@ -82,11 +82,15 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 
 // User is a person or a program that calls the API with a client certificate.
 type User struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ApiVersion    string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Metadata      *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec          *UserSpec              `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always provisionr/v1.
+	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
+	// Always User.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The user's name and labels.
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The user's permissions.
+	Spec          *UserSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,10 +153,13 @@ func (x *User) GetSpec() *UserSpec {
 	return nil
 }
 
+// UserSpec sets a user's permissions.
 type UserSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Role  Role                   `protobuf:"varint,1,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// Disabled refuses every call of the user.
+	// A viewer can read. An operator can also change pools and run commands on machines. An admin can also manage access and the
+	// cluster.
+	Role Role `protobuf:"varint,1,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
+	// Reject all requests from this user.
 	Disabled      bool `protobuf:"varint,2,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -202,14 +209,14 @@ func (x *UserSpec) GetDisabled() bool {
 	return false
 }
 
-// Token lets its bearer act as a user. The secret is shown once, when it is made, and never stored.
+// Token lets its bearer act as a user. Its secret is shown once, at creation, and is never stored.
 type Token struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	User     string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	// Role is at most the user's own.
+	// Cannot exceed the user's own role.
 	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// SecretSha256 is the hash of the 32 random bytes of the secret.
+	// SHA-256 of the secret's 32 random bytes.
 	SecretSha256  []byte                 `protobuf:"bytes,4,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"`
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -281,12 +288,12 @@ func (x *Token) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
-// Caller is who made a request.
+// Caller identifies who made a request.
 type Caller struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the user, member or machine.
+	// The name of the user, server or machine.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Kind is user, server or agent.
+	// One of user, server or agent.
 	Kind          string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Role          Role   `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -357,7 +364,7 @@ var file_provisionr_v1_access_proto_extTypes = []protoimpl.ExtensionInfo{
 
 // Extension fields to descriptorpb.MethodOptions.
 var (
-	// RequiredRole is the least role that may call the method. Every method has one.
+	// The lowest role allowed to call the method. Every method must set it.
 	//
 	// optional provisionr.v1.Role required_role = 50901;
 	E_RequiredRole = &file_provisionr_v1_access_proto_extTypes[0]

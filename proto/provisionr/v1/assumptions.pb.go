@@ -26,20 +26,19 @@ const (
 // Repository is a signed package source: an apt source in deb822 form (sources.list(5)), or a dnf repository (dnf.conf(5)).
 type Repository struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is the file name below /etc/apt/sources.list.d or /etc/yum.repos.d, without ending.
+	// The file name in /etc/apt/sources.list.d or /etc/yum.repos.d, without the extension.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Uris are base addresses, http or https.
+	// The repository's base URLs, http or https.
 	Uris []string `protobuf:"bytes,2,rep,name=uris,proto3" json:"uris,omitempty"`
-	// Suites are release names, as bookworm. Required with apt, refused with dnf.
+	// Release names, for example bookworm. Required for apt; not allowed for dnf.
 	Suites []string `protobuf:"bytes,3,rep,name=suites,proto3" json:"suites,omitempty"`
-	// Components are archive sections, as main.
+	// For apt: archive components, for example main.
 	Components []string `protobuf:"bytes,4,rep,name=components,proto3" json:"components,omitempty"`
-	// SignedBy is the ASCII-armoured public key that the archive is signed with. This or signed_by_url is required: unsigned
-	// archives are refused.
+	// The repository's signing key, ASCII-armoured. Unsigned repositories are not supported, so set either this or signedByUrl.
 	SignedBy string `protobuf:"bytes,5,opt,name=signed_by,json=signedBy,proto3" json:"signed_by,omitempty"`
-	// SignedByUrl is where the key is fetched from, armoured or binary; signed_by_sha256 is required with it.
+	// The URL of the signing key, armoured or binary. Requires signedBySha256.
 	SignedByUrl string `protobuf:"bytes,6,opt,name=signed_by_url,json=signedByUrl,proto3" json:"signed_by_url,omitempty"`
-	// SignedBySha256 is the hash of the key as it is served, in hexadecimal.
+	// The SHA-256 of the file at signedByUrl, in hexadecimal.
 	SignedBySha256 string `protobuf:"bytes,7,opt,name=signed_by_sha256,json=signedBySha256,proto3" json:"signed_by_sha256,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -124,18 +123,18 @@ func (x *Repository) GetSignedBySha256() string {
 	return ""
 }
 
-// Package is one package of the operating system's package manager.
+// Package is an apt or dnf package.
 type Package struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name as the package manager knows it.
+	// The package name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Version is the exact version wanted. Default: whatever version is installed, else the newest.
+	// The exact version to install. Default: keep the installed version, or install the newest.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	// Absent removes the package instead.
+	// Remove the package.
 	Absent bool `protobuf:"varint,3,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Hold keeps the installed version until the manifest says otherwise: upgrades of the system leave it alone.
+	// Hold the package at its installed version, so that system upgrades skip it. The manifest can still change the version.
 	Hold bool `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
-	// Repository names the repository of this pool that the package must come from. Default: any.
+	// The name of the entry in repositories to install the package from. Default: any repository.
 	Repository    string `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -206,24 +205,24 @@ func (x *Package) GetRepository() string {
 	return ""
 }
 
-// Download is a binary or an archive fetched by its hash.
+// Download is a binary or archive that is downloaded and verified by its hash.
 type Download struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Path is the file, or with extract the directory, that it becomes. Absolute and clean.
+	// The destination file, or the destination directory if extract is set. Must be absolute, without . or .. elements.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// Urls are where it is fetched from: the next is tried where one fails. An interrupted transfer is resumed.
+	// URLs to try in order. An interrupted download is resumed.
 	Urls []string `protobuf:"bytes,2,rep,name=urls,proto3" json:"urls,omitempty"`
-	// Sha256 of what is fetched, in hexadecimal.
+	// The SHA-256 of the downloaded file, in hexadecimal.
 	Sha256 string `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// Mode is octal. Default: 0755. With extract it is the directory's.
+	// Octal permissions of the file, or of the directory if extract is set. Default: 0755.
 	Mode string `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
-	// Owner is a user name. Default: root.
+	// The owner's user name. Default: root.
 	Owner string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Group is a group name. Default: root.
+	// The group name. Default: root.
 	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	// Extract unpacks an archive (tar, tar.gz, tar.xz, tar.zst, zip) into the directory, replacing it as a whole.
+	// Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the whole directory.
 	Extract bool `protobuf:"varint,7,opt,name=extract,proto3" json:"extract,omitempty"`
-	// Strip is how many leading directories of the archive's names are dropped.
+	// How many leading path components to strip when unpacking.
 	Strip         uint32 `protobuf:"varint,8,opt,name=strip,proto3" json:"strip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -315,28 +314,29 @@ func (x *Download) GetStrip() uint32 {
 	return 0
 }
 
-// File is a regular file with given content, a directory, a symbolic link, or none.
+// File is a regular file, a directory, a symbolic link, or a path that must not exist.
 type File struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Path is absolute and clean.
+	// An absolute path, without . or .. elements.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// Content is written as it is.
+	// The literal content of the file.
 	Content *string `protobuf:"bytes,2,opt,name=content,proto3,oneof" json:"content,omitempty"`
-	// Template is a Go text/template whose data is described in docs/templates.md.
+	// The content as a Go text/template. See docs/templates.md for the available values.
 	Template *string `protobuf:"bytes,3,opt,name=template,proto3,oneof" json:"template,omitempty"`
-	// Mode is octal. Default: that of what was there before, else 0644.
+	// Octal permissions. Default: those of the existing file, or 0644 for a new one.
 	Mode string `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
-	// Owner is a user name. Default: that of what was there before, else root.
+	// The owner's user name. Default: that of the existing file, or root for a new one.
 	Owner string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Group is a group name. Default: that of what was there before, else root.
+	// The group name. Default: that of the existing file, or root for a new one.
 	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	// Absent removes the file instead; a directory only if it is empty.
+	// Remove the file. A directory is removed only if it is empty.
 	Absent bool `protobuf:"varint,7,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Link makes it a symbolic link to this target.
+	// Create a symbolic link to this target.
 	Link string `protobuf:"bytes,8,opt,name=link,proto3" json:"link,omitempty"`
-	// Directory makes it a directory. Default mode: that of one that was there before, else 0755.
+	// Create a directory. Its default mode is that of the existing directory, or 0755 for a new one.
 	Directory bool `protobuf:"varint,9,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Secret names the Secret whose value is the content. Templates use secrets as {{ secret "NAME" }}. Default mode, of both: 0600.
+	// The name of a Secret to use as the content. In a template, write {{ secret "NAME" }} instead. Either way, the default mode is
+	// 0600.
 	Secret        string `protobuf:"bytes,10,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -442,33 +442,35 @@ func (x *File) GetSecret() string {
 	return ""
 }
 
-// UserAccount is a login on every machine. Of an account that was there before, only what is given here is changed.
+// UserAccount is a login account on every machine. If the account already exists, only the fields you set are changed.
 type UserAccount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the account.
+	// The account name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// SshKeys are lines of authorized_keys(5). An account that was there before keeps those that it had; any other has only these.
+	// Public keys in authorized_keys(5) format. See exclusiveKeys for what happens to other keys.
 	SshKeys []string `protobuf:"bytes,2,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty"`
-	// Admin gives the account passwordless sudo.
+	// Give the account passwordless sudo.
 	Admin bool `protobuf:"varint,3,opt,name=admin,proto3" json:"admin,omitempty"`
-	// Groups are further groups that the account belongs to. They are created where missing.
+	// Supplementary groups. Missing groups are created.
 	Groups []string `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Shell is the login shell. Default: /bin/bash for a new account; one that was there before keeps its own.
+	// The login shell. Default: /bin/bash for a new account; an existing account keeps its shell.
 	Shell string `protobuf:"bytes,5,opt,name=shell,proto3" json:"shell,omitempty"`
-	// Absent removes the account, keeping its home directory.
+	// Remove the account but keep its home directory.
 	Absent bool `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Uid is the numeric id. Default: the next free one. The uid of an existing account is not changed: a contradiction is an error.
+	// The numeric user ID. If the account exists with a different ID, that is an error and the ID is not changed. Default: the next
+	// free ID.
 	Uid *uint32 `protobuf:"varint,7,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
-	// Home is the home directory. Default: /home/NAME for a new account; one that was there before keeps its own.
+	// The home directory. Default: /home/NAME for a new account; an existing account keeps its home.
 	Home string `protobuf:"bytes,8,opt,name=home,proto3" json:"home,omitempty"`
-	// Group is the primary group. Default: one of the account's name for a new account; one that was there before keeps its own.
+	// The primary group. Default: a group named after a new account; an existing account keeps its group.
 	Group string `protobuf:"bytes,9,opt,name=group,proto3" json:"group,omitempty"`
-	// Sudo lists commands that the account may run as root without a password, as "/usr/bin/systemctl restart kafka". A * in an
-	// argument stands for any letters but spaces and slashes, as in "/usr/bin/systemctl restart wg-quick@*".
+	// Commands that the account may run as root without a password, for example "/usr/bin/systemctl restart kafka". In an argument,
+	// * matches any characters except spaces and slashes, as in "/usr/bin/systemctl restart wg-quick@*".
 	Sudo []string `protobuf:"bytes,10,rep,name=sudo,proto3" json:"sudo,omitempty"`
-	// System makes it an account of the system, below the ids of people.
+	// Create a system account, with an ID from the system range.
 	System bool `protobuf:"varint,11,opt,name=system,proto3" json:"system,omitempty"`
-	// ExclusiveKeys says whether sshKeys are the only ones, whoever wrote others. Default: for a new account, not for one that was there before.
+	// Remove authorized keys that are not in sshKeys. Default: true for an account that Provisionr created, false for one that
+	// already existed.
 	ExclusiveKeys *bool `protobuf:"varint,12,opt,name=exclusive_keys,json=exclusiveKeys,proto3,oneof" json:"exclusive_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -588,16 +590,16 @@ func (x *UserAccount) GetExclusiveKeys() bool {
 	return false
 }
 
-// Group is a group of accounts on every machine.
+// Group is a Unix group on every machine.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the group.
+	// The group name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Gid is the numeric id. Default: the next free one.
+	// The numeric group ID. Default: the next free ID.
 	Gid *uint32 `protobuf:"varint,2,opt,name=gid,proto3,oneof" json:"gid,omitempty"`
-	// System takes the id from those of the system.
+	// Create a system group, with an ID from the system range.
 	System bool `protobuf:"varint,3,opt,name=system,proto3" json:"system,omitempty"`
-	// Absent removes the group.
+	// Remove the group.
 	Absent        bool `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -661,14 +663,16 @@ func (x *Group) GetAbsent() bool {
 	return false
 }
 
-// Ssh is what sshd allows. Password login is off; host certificates and user certificates of the cluster's SSH authority are on.
+// Ssh configures sshd. By default, password login is off, and the cluster's SSH certificate authority is used for both host and
+// user certificates.
 type Ssh struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PasswordLogin allows login by password.
+	// Allow password login.
 	PasswordLogin bool `protobuf:"varint,1,opt,name=password_login,json=passwordLogin,proto3" json:"password_login,omitempty"`
-	// Settings are further settings of sshd_config(5), by keyword. One that sshd refuses is left out and named; the others count.
+	// Additional sshd_config(5) settings, by keyword. If sshd rejects a setting, the ssh proof reports it and the other settings
+	// still apply.
 	Settings map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// CertificatesDisabled neither certifies host keys nor accepts user certificates.
+	// Do not sign host keys or accept user certificates.
 	CertificatesDisabled bool `protobuf:"varint,3,opt,name=certificates_disabled,json=certificatesDisabled,proto3" json:"certificates_disabled,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -725,14 +729,14 @@ func (x *Ssh) GetCertificatesDisabled() bool {
 	return false
 }
 
-// KernelModule is loaded at once and at every boot.
+// KernelModule is a kernel module that is loaded immediately and at every boot.
 type KernelModule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the module, as modprobe(8) takes it.
+	// The module name, as passed to modprobe(8).
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Options as modprobe.d(5) has them.
+	// Module options in modprobe.d(5) format.
 	Options string `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
-	// Absent keeps the module from being loaded, and unloads it where nothing uses it.
+	// Prevent the module from loading, and unload it if it is not in use.
 	Absent        bool `protobuf:"varint,3,opt,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -792,9 +796,9 @@ func (x *KernelModule) GetAbsent() bool {
 // Swap is a swap file.
 type Swap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// SizeMib is its size; 0 means that the machine must not swap at all.
+	// The size in MiB. 0 disables all swap on the machine.
 	SizeMib uint32 `protobuf:"varint,1,opt,name=size_mib,json=sizeMib,proto3" json:"size_mib,omitempty"`
-	// Path of the file. Default: /swapfile.
+	// The path of the swap file. Default: /swapfile.
 	Path          string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -844,22 +848,22 @@ func (x *Swap) GetPath() string {
 	return ""
 }
 
-// Filesystem is made on a disk that has none, and mounted by its UUID. What is on a disk is never overwritten.
+// Filesystem is created on an empty disk and mounted by UUID. A disk that contains data is never formatted.
 type Filesystem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Path is where it is mounted. Absolute and clean.
+	// The mount point: an absolute path, without . or .. elements.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// Disk is the number of the disk in hardware.disks, from 1. This or device is required.
+	// The disk's position in hardware.disks, starting at 1. Set either this or device.
 	Disk uint32 `protobuf:"varint,2,opt,name=disk,proto3" json:"disk,omitempty"`
-	// Device is a block device, as /dev/disk/by-id/nvme-data.
+	// A block device, for example /dev/disk/by-id/nvme-data.
 	Device string `protobuf:"bytes,3,opt,name=device,proto3" json:"device,omitempty"`
-	// Type is ext4, xfs or vfat. Default: ext4.
+	// One of ext4, xfs or vfat. Default: ext4.
 	Type string `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
-	// Options of mount(8). Default: defaults,nofail.
+	// Options for mount(8). Default: defaults,nofail.
 	Options []string `protobuf:"bytes,5,rep,name=options,proto3" json:"options,omitempty"`
-	// Partition makes a partition table with one partition first. Default: the whole device is the file system.
+	// Create a partition table with a single partition. Default: use the whole device.
 	Partition bool `protobuf:"varint,6,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Label of the file system. Default: one made of path.
+	// The file system label. Default: derived from path.
 	Label         string `protobuf:"bytes,7,opt,name=label,proto3" json:"label,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -944,14 +948,14 @@ func (x *Filesystem) GetLabel() string {
 	return ""
 }
 
-// Networking is what the machine's own interface has beside what its provider gave it.
+// Networking adds to the network configuration that a machine gets from its provider.
 type Networking struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Mtu in octets. Default: the interface's.
+	// The MTU in bytes. Default: unchanged.
 	Mtu uint32 `protobuf:"varint,1,opt,name=mtu,proto3" json:"mtu,omitempty"`
-	// Addresses are further addresses with prefix lengths, as 192.0.2.7/24.
+	// Additional addresses with prefix length, for example 192.0.2.7/24.
 	Addresses []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// Routes beside those that the provider gave.
+	// Additional static routes.
 	Routes        []*Route `protobuf:"bytes,3,rep,name=routes,proto3" json:"routes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1008,13 +1012,14 @@ func (x *Networking) GetRoutes() []*Route {
 	return nil
 }
 
+// Route is a static route.
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// To is a range, as 10.9.0.0/16.
+	// The destination range, for example 10.9.0.0/16.
 	To string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
-	// Via is the address of the router.
+	// The address of the next hop.
 	Via string `protobuf:"bytes,2,opt,name=via,proto3" json:"via,omitempty"`
-	// Metric decides between routes to one range: the lowest wins. Default: the system's.
+	// Among routes to the same destination, the lowest metric wins. Default: the system's default.
 	Metric        uint32 `protobuf:"varint,3,opt,name=metric,proto3" json:"metric,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1074,13 +1079,13 @@ func (x *Route) GetMetric() uint32 {
 // PoolVpn attaches the machines of a pool to a Vpn.
 type PoolVpn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the Vpn.
+	// The name of the Vpn.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Gateway has the machines forward between the VPN and the Vpn's routes, for admins and others outside.
+	// Forward traffic between the VPN and the ranges in the Vpn's routes, so that remote peers can reach those ranges.
 	Gateway bool `protobuf:"varint,2,opt,name=gateway,proto3" json:"gateway,omitempty"`
-	// Relay has the machines forward between members that cannot reach each other: behind NAT, or beyond the mesh limit.
+	// Forward traffic between VPN members that have no direct link, because they are behind NAT or the VPN exceeds meshLimit.
 	Relay bool `protobuf:"varint,3,opt,name=relay,proto3" json:"relay,omitempty"`
-	// BehindNat says that others cannot begin a connection to the machines: they keep one open to the relays.
+	// Set this if the machines cannot accept inbound VPN connections. They then keep a connection to the relays open.
 	BehindNat     bool `protobuf:"varint,4,opt,name=behind_nat,json=behindNat,proto3" json:"behind_nat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1144,16 +1149,17 @@ func (x *PoolVpn) GetBehindNat() bool {
 	return false
 }
 
-// OsPolicy is how the operating system itself is kept current.
+// OsPolicy controls operating system upgrades, reboots and mandatory access control.
 type OsPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// UnattendedUpgrades is off, security or all. Default: as the image has it.
+	// Which upgrades to install automatically: off, security or all. Default: the image's setting.
 	UnattendedUpgrades string `protobuf:"bytes,1,opt,name=unattended_upgrades,json=unattendedUpgrades,proto3" json:"unattended_upgrades,omitempty"`
-	// Reboot is never or coordinated: machines that need one are rebooted by and by, within the pool's safety. Default: never.
+	// Either never or coordinated. With coordinated, machines that need a reboot are rebooted one after another, and only when
+	// safety.maxUnavailable allows it. Default: never.
 	Reboot string `protobuf:"bytes,2,opt,name=reboot,proto3" json:"reboot,omitempty"`
-	// Selinux is enforcing, permissive or disabled, where the system has it. Default: as it is.
+	// One of enforcing, permissive or disabled, on systems with SELinux. Default: unchanged.
 	Selinux string `protobuf:"bytes,3,opt,name=selinux,proto3" json:"selinux,omitempty"`
-	// Apparmor is enabled or disabled, where the system has it. Default: as it is.
+	// Either enabled or disabled, on systems with AppArmor. Default: unchanged.
 	Apparmor      string `protobuf:"bytes,4,opt,name=apparmor,proto3" json:"apparmor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1217,14 +1223,14 @@ func (x *OsPolicy) GetApparmor() string {
 	return ""
 }
 
-// Ntp is how machines keep time.
+// Ntp configures time synchronisation.
 type Ntp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Servers are names or addresses of NTP servers. Default: those of the provider's network.
+	// Host names or addresses of NTP servers. Default: the network's ntpServers.
 	Servers []string `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
-	// MaxOffset is the largest difference from the source at which the clock counts as right. Default: 0.1s.
+	// The largest offset from the time source at which the clock proof passes. Default: 0.1s.
 	MaxOffset *durationpb.Duration `protobuf:"bytes,2,opt,name=max_offset,json=maxOffset,proto3" json:"max_offset,omitempty"`
-	// Pools are names that stand for many NTP servers, as 2.debian.pool.ntp.org.
+	// NTP pool names, each of which resolves to several servers, for example 2.debian.pool.ntp.org.
 	Pools         []string `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1281,19 +1287,20 @@ func (x *Ntp) GetPools() []string {
 	return nil
 }
 
-// Firewall is the inbound policy of every machine: loopback, established connections, ICMP and what the rules allow.
+// Firewall is the host firewall of every machine. It admits loopback traffic, established connections, ICMP and whatever the
+// rules allow, and drops other inbound traffic.
 type Firewall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rules allow inbound connections.
+	// Rules for inbound connections.
 	Rules []*FirewallRule `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
-	// SshFrom is who may reach sshd: sources as in FirewallRule. Default: any. A manifest cannot give an empty list; an address that
-	// nobody has, as 192.0.2.1, closes sshd to all.
+	// Sources that may connect to sshd, written like a rule's from. The list cannot be empty; to block SSH entirely, give an unused
+	// address such as 192.0.2.1. Default: any.
 	SshFrom []string `protobuf:"bytes,2,rep,name=ssh_from,json=sshFrom,proto3" json:"ssh_from,omitempty"`
-	// Disabled leaves the machine without our firewall.
+	// Turn off Provisionr's firewall on the machines.
 	Disabled bool `protobuf:"varint,3,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Egress allows outbound connections. Loopback, established connections, ICMP, DHCP, and the cluster's servers, name
-	// servers, time servers, proxies and VPN are always allowed. Without egress rules everything outbound is; a manifest cannot give an
-	// empty list.
+	// Rules for outbound connections. If omitted, all outbound traffic is allowed; an empty list is an error. Loopback, established
+	// connections, ICMP, DHCP, the VPN, and traffic to the cluster's servers, name servers, time servers and proxies are always
+	// allowed.
 	Egress        []*EgressRule `protobuf:"bytes,4,rep,name=egress,proto3" json:"egress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1357,16 +1364,16 @@ func (x *Firewall) GetEgress() []*EgressRule {
 	return nil
 }
 
-// EgressRule allows connections from the machine. With any egress rule, what none allows is rejected.
+// EgressRule allows outbound connections. Once a pool has an egress rule, connections that match none are rejected.
 type EgressRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is shown in plans and proofs.
+	// The name shown in plans and proofs.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Protocol is tcp or udp. Default: tcp.
+	// Either tcp or udp. Default: tcp.
 	Protocol string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// Ports are numbers or ranges, as "443" or "8000-8010".
+	// Port numbers or ranges, for example "443" or "8000-8010".
 	Ports []string `protobuf:"bytes,3,rep,name=ports,proto3" json:"ports,omitempty"`
-	// To is where: the words of FirewallRule.from.
+	// Destinations, written like an inbound rule's from.
 	To            []string `protobuf:"bytes,4,rep,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1430,19 +1437,20 @@ func (x *EgressRule) GetTo() []string {
 	return nil
 }
 
-// FirewallRule allows connections to ports from sources.
+// FirewallRule allows or drops inbound connections by port and source.
 type FirewallRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is shown in plans and proofs.
+	// The name shown in plans and proofs.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Protocol is tcp or udp. Default: tcp.
+	// Either tcp or udp. Default: tcp.
 	Protocol string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// Ports are numbers or ranges, as "2181" or "8000-8010".
+	// Port numbers or ranges, for example "2181" or "8000-8010".
 	Ports []string `protobuf:"bytes,3,rep,name=ports,proto3" json:"ports,omitempty"`
-	// From is who may connect: any, network (all of the machine's network), self (this pool), pool:NAME, role:NAME (pools of the
-	// role), machine:SLOT, vpn (all of the pool's VPN), an address or a CIDR.
+	// Sources: any, network (the machine's whole network), self (this pool), pool:NAME, role:NAME (all pools with that role),
+	// machine:SLOT, vpn (the pool's whole VPN), an address or a CIDR range.
 	From []string `protobuf:"bytes,4,rep,name=from,proto3" json:"from,omitempty"`
-	// Drop refuses the connections instead. Drop rules come before all that allow, ssh included, and count at a cloud as well.
+	// Drop matching connections. Drop rules take precedence over all allow rules, including sshFrom, and also apply to cloud
+	// firewall groups.
 	Drop          bool `protobuf:"varint,5,opt,name=drop,proto3" json:"drop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1516,19 +1524,20 @@ func (x *FirewallRule) GetDrop() bool {
 // Service is a systemd unit.
 type Service struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the unit; .service may be left out. A template, as worker@, has content or override; what runs is listed as worker@1.
+	// The unit name; the .service suffix is optional. For a template unit such as worker@, set content or override, and list each
+	// instance, such as worker@1, separately.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// State is running or stopped. Default: running.
+	// Either running or stopped. Default: running.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Enabled says whether the unit starts at boot. Default: true where state is running, else false.
+	// Whether the unit starts at boot. Default: true if state is running, otherwise false.
 	Enabled *bool `protobuf:"varint,3,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	// RestartOn lists paths of files of this pool whose change restarts the unit. A directory stands for all of them that are in it.
+	// Restart the unit when one of these paths from the pool's files changes. A directory matches all of the pool's files in it.
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
-	// Content is the whole unit (systemd.unit(5)). Default: the system's own.
+	// The complete unit file (systemd.unit(5)). Default: the unit installed on the system.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
-	// Override is a drop-in that changes settings of the unit.
+	// The content of a drop-in file that overrides settings of the unit.
 	Override *string `protobuf:"bytes,6,opt,name=override,proto3,oneof" json:"override,omitempty"`
-	// Masked keeps the unit from being started at all. State must be stopped with it.
+	// Mask the unit so that nothing can start it. Requires state: stopped.
 	Masked        bool `protobuf:"varint,7,opt,name=masked,proto3" json:"masked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

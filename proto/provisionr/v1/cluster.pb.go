@@ -22,23 +22,23 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Cluster is the one record about the cluster itself.
+// Cluster holds cluster-wide settings and counters. There is exactly one.
 type Cluster struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Incarnation counts the restores, from 1.
+	// Starts at 1 and increases with every snapshot restore.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// FeatureLevel is the command set that every member understands.
+	// The version of the command set that every member supports.
 	FeatureLevel uint32 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	// SerialBase is added to the log index to give the SOA serial (RFC 1982). It advances on restore.
+	// Added to the log index to form the SOA serial (RFC 1982). A restore increases it, so serials never go backwards.
 	SerialBase uint32 `protobuf:"varint,5,opt,name=serial_base,json=serialBase,proto3" json:"serial_base,omitempty"`
-	// ZoneIndex is the last log index that changed any name.
+	// The log index of the last change to any DNS record.
 	ZoneIndex uint64                 `protobuf:"varint,6,opt,name=zone_index,json=zoneIndex,proto3" json:"zone_index,omitempty"`
 	Created   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=created,proto3" json:"created,omitempty"`
-	// DefaultZone names the zone of pools that name none.
+	// The zone for pools that do not specify one.
 	DefaultZone string `protobuf:"bytes,8,opt,name=default_zone,json=defaultZone,proto3" json:"default_zone,omitempty"`
-	// Paused says who asked that no working machine of any pool is interrupted; empty where nobody did.
+	// Who paused rollouts in all pools. Empty if they are not paused.
 	Paused        string `protobuf:"bytes,9,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -141,20 +141,20 @@ func (x *Cluster) GetPaused() string {
 type Member struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// RaftAddress, ApiAddress and AgentAddress are host:port as the other members and callers reach them.
+	// This and the following addresses are host:port, as reachable by other members and by clients.
 	RaftAddress  string `protobuf:"bytes,2,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
 	ApiAddress   string `protobuf:"bytes,3,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
 	AgentAddress string `protobuf:"bytes,4,opt,name=agent_address,json=agentAddress,proto3" json:"agent_address,omitempty"`
 	DnsAddress   string `protobuf:"bytes,5,opt,name=dns_address,json=dnsAddress,proto3" json:"dns_address,omitempty"`
-	// SealingKey is the member's public key to wrap the cluster's data key for it: HPKE X25519 (RFC 9180).
+	// The public key used to wrap the cluster's data key for this member: HPKE X25519 (RFC 9180).
 	SealingKey []byte `protobuf:"bytes,6,opt,name=sealing_key,json=sealingKey,proto3" json:"sealing_key,omitempty"`
-	// FeatureLevel is the newest command set that this member understands.
+	// The highest feature level this member supports.
 	FeatureLevel uint32 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	Version      string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	// Endpoints are further addresses at which agents may reach the member, as host only, by network name.
+	// The address (without port) at which agents in a given network reach this member, keyed by network name.
 	NetworkHosts map[string]string `protobuf:"bytes,9,rep,name=network_hosts,json=networkHosts,proto3" json:"network_hosts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// KeyFingerprint is the hexadecimal SHA-256 of the public key of the member's certificates, by which the others know it. Empty
-	// until the member has run a version that says so.
+	// Hex SHA-256 of the public key in the member's certificates; other members identify it by this. Empty until the member runs a
+	// version that reports it.
 	KeyFingerprint string `protobuf:"bytes,10,opt,name=key_fingerprint,json=keyFingerprint,proto3" json:"key_fingerprint,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -260,20 +260,20 @@ func (x *Member) GetKeyFingerprint() string {
 	return ""
 }
 
-// MemberStatus is what the answering server knows of a member now.
+// MemberStatus is a member's current state, as seen by the responding server.
 type MemberStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Member *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Leader bool                   `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	Voter  bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
-	// Health is alive, unreachable or unknown.
+	// One of alive, unreachable or unknown.
 	Health       string `protobuf:"bytes,4,opt,name=health,proto3" json:"health,omitempty"`
 	AppliedIndex uint64 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	CommitIndex  uint64 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	Sessions     uint32 `protobuf:"varint,7,opt,name=sessions,proto3" json:"sessions,omitempty"`
-	// Fault is what keeps the member from writing, as a full disk; empty where nothing does.
+	// Why the member cannot write, for example a full disk. Empty if it can.
 	Fault string `protobuf:"bytes,8,opt,name=fault,proto3" json:"fault,omitempty"`
-	// CertificateExpires is when the member's certificate ends. It is renewed at half of its life.
+	// When the member's certificate expires. It is renewed halfway through its lifetime.
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache

@@ -22,27 +22,28 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Event is something that happened. The newest 10000 are kept.
+// Event records something that happened in the cluster. The latest 10000 events are kept.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version is the log position that the event was committed at. It is unique.
+	// The log position at which the event was committed. Unique per event.
 	Version *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	Time    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
-	// Reason is a CamelCase word, as MachineReady.
+	// The event type in CamelCase, for example MachineReady.
 	Reason  string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	// Warning marks what a person should look at.
+	// True if the event needs an operator's attention.
 	Warning bool `protobuf:"varint,5,opt,name=warning,proto3" json:"warning,omitempty"`
-	// Pool and Machine say what the event is about, where it is about one.
-	Pool    string `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The pool that the event concerns, if any.
+	Pool string `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The ID of the machine that the event concerns, if any.
 	Machine string `protobuf:"bytes,7,opt,name=machine,proto3" json:"machine,omitempty"`
-	// Slot is the machine's name at that time.
+	// The machine's name at the time of the event.
 	Slot string `protobuf:"bytes,8,opt,name=slot,proto3" json:"slot,omitempty"`
-	// Caller is who asked for what happened, where somebody did.
+	// Who requested the action, if anyone did.
 	Caller *Caller `protobuf:"bytes,9,opt,name=caller,proto3" json:"caller,omitempty"`
-	// RequestId groups what one request caused.
+	// Shared by all events that one request caused.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Run is the run of a workflow that it is about.
+	// The workflow run that the event concerns, if any.
 	Run           string `protobuf:"bytes,11,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

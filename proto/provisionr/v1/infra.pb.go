@@ -26,11 +26,15 @@ const (
 
 // Provider is a configured source of machines. It never holds credentials.
 type Provider struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ApiVersion    string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Metadata      *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec          *ProviderSpec          `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always provisionr/v1.
+	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
+	// Always Provider.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The provider's name and labels.
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The provider's type and settings.
+	Spec          *ProviderSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,7 +97,7 @@ func (x *Provider) GetSpec() *ProviderSpec {
 	return nil
 }
 
-// ProviderSpec says what kind of provider it is.
+// ProviderSpec selects and configures exactly one provider type.
 type ProviderSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Type:
@@ -106,10 +110,10 @@ type ProviderSpec struct {
 	//	*ProviderSpec_Sim
 	//	*ProviderSpec_Static
 	Type isProviderSpec_Type `protobuf_oneof:"type"`
-	// CallsPerSecond bounds the calls to the provider's API. Default: the provider's own.
+	// The rate limit for calls to the provider's API. Default: depends on the provider type.
 	CallsPerSecond float64 `protobuf:"fixed64,20,opt,name=calls_per_second,json=callsPerSecond,proto3" json:"calls_per_second,omitempty"`
-	// Tags are on everything that is made at a cloud for machines from now on, beside the labels of their pool, which win: tags,
-	// labels or metadata, as the cloud has them.
+	// Tags to put on newly created cloud resources, as tags, labels or metadata depending on the cloud. A pool label with the same
+	// key takes precedence.
 	Tags          map[string]string `protobuf:"bytes,21,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -234,37 +238,37 @@ type isProviderSpec_Type interface {
 }
 
 type ProviderSpec_Local struct {
-	// Local boots system containers on one member's host.
+	// System containers on the host of one server.
 	Local *LocalProvider `protobuf:"bytes,1,opt,name=local,proto3,oneof"`
 }
 
 type ProviderSpec_Aws struct {
-	// Aws launches Amazon EC2 instances.
+	// Amazon EC2 instances.
 	Aws *AwsProvider `protobuf:"bytes,2,opt,name=aws,proto3,oneof"`
 }
 
 type ProviderSpec_Gce struct {
-	// Gce launches Google Compute Engine instances.
+	// Google Compute Engine instances.
 	Gce *GceProvider `protobuf:"bytes,3,opt,name=gce,proto3,oneof"`
 }
 
 type ProviderSpec_Openstack struct {
-	// Openstack launches servers of an OpenStack cloud.
+	// OpenStack instances.
 	Openstack *OpenstackProvider `protobuf:"bytes,4,opt,name=openstack,proto3,oneof"`
 }
 
 type ProviderSpec_Qemu struct {
-	// Qemu boots virtual machines on one member's host.
+	// QEMU virtual machines on the host of one server.
 	Qemu *QemuProvider `protobuf:"bytes,5,opt,name=qemu,proto3,oneof"`
 }
 
 type ProviderSpec_Sim struct {
-	// Sim simulates a cloud in memory, for scale and fault tests. It runs nobody's work.
+	// An in-memory simulated cloud for scale and fault tests. It cannot run workloads.
 	Sim *SimProvider `protobuf:"bytes,6,opt,name=sim,proto3,oneof"`
 }
 
 type ProviderSpec_Static struct {
-	// Static takes in machines that exist already, one by one, as `provisionr machine adopt` says.
+	// Existing machines, each added with `provisionr machine adopt`.
 	Static *StaticProvider `protobuf:"bytes,7,opt,name=static,proto3,oneof"`
 }
 
@@ -282,10 +286,10 @@ func (*ProviderSpec_Sim) isProviderSpec_Type() {}
 
 func (*ProviderSpec_Static) isProviderSpec_Type() {}
 
-// LocalProvider boots Debian system containers in namespaces on the host of one member.
+// LocalProvider runs Debian system containers on the host of one server.
 type LocalProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Owner is the name of the member whose host runs the machines.
+	// The name of the server whose host runs the machines.
 	Owner         string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -328,12 +332,12 @@ func (x *LocalProvider) GetOwner() string {
 	return ""
 }
 
-// Endpoint is where an API is served.
+// Endpoint overrides the address or the trusted certificates of a cloud API.
 type Endpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Url of the API, as https://ec2.example.com:8443. Default: the vendor's.
+	// The API's URL, for example https://ec2.example.com:8443. Default: the vendor's endpoint.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// Ca has PEM certificates to trust instead of this host's own.
+	// CA certificates in PEM format, trusted instead of the host's.
 	Ca            string `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -386,15 +390,17 @@ func (x *Endpoint) GetCa() string {
 // AwsProvider is a region of an AWS account. Credentials come from the AWS SDK's default chain on the servers.
 type AwsProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Region as eu-central-1. Required.
+	// The region, for example eu-central-1.
 	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
-	// Profile of the servers' shared AWS configuration. Default: the chain's.
+	// A profile in the shared AWS configuration on the servers. Default: chosen by the SDK.
 	Profile string `protobuf:"bytes,2,opt,name=profile,proto3" json:"profile,omitempty"`
-	// RoleArn is a role to assume for all calls.
+	// An IAM role to assume for all calls.
 	RoleArn string `protobuf:"bytes,3,opt,name=role_arn,json=roleArn,proto3" json:"role_arn,omitempty"`
-	// Ec2, Ssm and Sts are where the APIs are served. Default: the region's.
-	Ec2           *Endpoint `protobuf:"bytes,4,opt,name=ec2,proto3" json:"ec2,omitempty"`
-	Ssm           *Endpoint `protobuf:"bytes,5,opt,name=ssm,proto3" json:"ssm,omitempty"`
+	// The EC2 endpoint. Default: the region's.
+	Ec2 *Endpoint `protobuf:"bytes,4,opt,name=ec2,proto3" json:"ec2,omitempty"`
+	// The Systems Manager endpoint. Default: the region's.
+	Ssm *Endpoint `protobuf:"bytes,5,opt,name=ssm,proto3" json:"ssm,omitempty"`
+	// The STS endpoint. Default: the region's.
 	Sts           *Endpoint `protobuf:"bytes,6,opt,name=sts,proto3" json:"sts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -475,13 +481,13 @@ func (x *AwsProvider) GetSts() *Endpoint {
 // GceProvider is a region of a Google Cloud project. Credentials are the servers' application default credentials.
 type GceProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Project id. Required.
+	// The project ID.
 	Project string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	// Region as europe-west3. Required.
+	// The region, for example europe-west3.
 	Region string `protobuf:"bytes,2,opt,name=region,proto3" json:"region,omitempty"`
-	// Compute is where the Compute Engine API is served, as https://compute.example.com/compute/v1/. Default: Google's.
+	// The Compute Engine endpoint, for example https://compute.example.com/compute/v1/. Default: Google's.
 	Compute *Endpoint `protobuf:"bytes,3,opt,name=compute,proto3" json:"compute,omitempty"`
-	// Unauthenticated sends no credentials, for a server that wants none.
+	// Send no credentials. Use it for endpoints that need none.
 	Unauthenticated bool `protobuf:"varint,4,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -548,13 +554,13 @@ func (x *GceProvider) GetUnauthenticated() bool {
 // OpenstackProvider is a project of an OpenStack cloud. Credentials come from clouds.yaml or the OS_ variables of the servers.
 type OpenstackProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Cloud names an entry of clouds.yaml. Default: OS_CLOUD, else the other OS_ variables.
+	// The name of an entry in clouds.yaml. Default: OS_CLOUD if set, otherwise the other OS_ variables.
 	Cloud string `protobuf:"bytes,1,opt,name=cloud,proto3" json:"cloud,omitempty"`
-	// Region of the service catalogue. Default: the cloud's.
+	// The region in the service catalogue. Default: from the cloud's configuration.
 	Region string `protobuf:"bytes,2,opt,name=region,proto3" json:"region,omitempty"`
-	// Identity is where Keystone is served. Default: the cloud's auth_url.
+	// The Keystone endpoint. Default: the cloud's auth_url.
 	Identity *Endpoint `protobuf:"bytes,3,opt,name=identity,proto3" json:"identity,omitempty"`
-	// Interface of the service catalogue. Default: public.
+	// Which service catalogue endpoints to use: public, internal or admin. Default: public.
 	Interface     string `protobuf:"bytes,4,opt,name=interface,proto3" json:"interface,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -618,14 +624,14 @@ func (x *OpenstackProvider) GetInterface() string {
 	return ""
 }
 
-// QemuProvider boots virtual machines on the host of one member.
+// QemuProvider runs virtual machines on the host of one server.
 type QemuProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Owner is the name of the member whose host runs the machines.
+	// The name of the server whose host runs the machines.
 	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Accelerator is kvm or tcg. Default: kvm where the processor has it and a machine boots with it, else tcg.
+	// Either kvm or tcg (emulation). Default: kvm if it works on the host, otherwise tcg.
 	Accelerator string `protobuf:"bytes,2,opt,name=accelerator,proto3" json:"accelerator,omitempty"`
-	// Golden starts machines from a snapshot of one that has booted, where the image allows it.
+	// Start machines from a snapshot of an already booted machine, if the image supports it.
 	Golden        bool `protobuf:"varint,3,opt,name=golden,proto3" json:"golden,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -682,24 +688,24 @@ func (x *QemuProvider) GetGolden() bool {
 	return false
 }
 
-// SimProvider is a cloud in the memory of one member. It is gone when the member stops.
+// SimProvider simulates a cloud in one server's memory. Its machines disappear when that server stops.
 type SimProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Owner is the name of the member that simulates it.
+	// The name of the server that runs the simulation.
 	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Seed of all that is random.
+	// The random seed.
 	Seed uint64 `protobuf:"varint,2,opt,name=seed,proto3" json:"seed,omitempty"`
-	// Latency of a call. Default: 100ms.
+	// The latency of each API call. Default: 100ms.
 	Latency *durationpb.Duration `protobuf:"bytes,3,opt,name=latency,proto3" json:"latency,omitempty"`
-	// Boot is how long a machine takes from launch to its agent's first call. Default: 20s.
+	// The time from launch until a machine's agent starts. Default: 20s.
 	Boot *durationpb.Duration `protobuf:"bytes,4,opt,name=boot,proto3" json:"boot,omitempty"`
-	// Consistency is how long lists lag. Default: 2s.
+	// How long a change takes to appear in instance listings. Default: 2s.
 	Consistency *durationpb.Duration `protobuf:"bytes,5,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Capacity is how many machines there is room for. Default: no limit.
+	// The maximum number of machines. Default: no limit.
 	Capacity uint32 `protobuf:"varint,6,opt,name=capacity,proto3" json:"capacity,omitempty"`
-	// FaultRate is the share of calls that fail, half of them after they have acted.
+	// The fraction of calls that fail. Half of those fail after taking effect.
 	FaultRate float64 `protobuf:"fixed64,7,opt,name=fault_rate,json=faultRate,proto3" json:"fault_rate,omitempty"`
-	// ReclaimPerHour is the share of spot machines that are reclaimed in an hour.
+	// The fraction of spot machines reclaimed per hour.
 	ReclaimPerHour float64 `protobuf:"fixed64,8,opt,name=reclaim_per_hour,json=reclaimPerHour,proto3" json:"reclaim_per_hour,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -791,7 +797,7 @@ func (x *SimProvider) GetReclaimPerHour() float64 {
 	return 0
 }
 
-// StaticProvider has the machines that were adopted.
+// StaticProvider manages existing machines that you adopt. It has no settings.
 type StaticProvider struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -830,12 +836,16 @@ func (*StaticProvider) Descriptor() ([]byte, []int) {
 
 // Network is a routing domain: addresses are unique within it.
 type Network struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	ApiVersion string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	Kind       string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Metadata   *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec       *NetworkSpec           `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
-	// Written is spec as the user wrote it, before the provider completed it; absent where that is not known. Output only.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always provisionr/v1.
+	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
+	// Always Network.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The network's name and labels.
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The network's addresses and services.
+	Spec *NetworkSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The spec as the user wrote it, before the provider filled in missing values. Unset if unknown. Output only.
 	Written       *NetworkSpec `protobuf:"bytes,5,opt,name=written,proto3" json:"written,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -906,35 +916,37 @@ func (x *Network) GetWritten() *NetworkSpec {
 	return nil
 }
 
-// NetworkSpec gives the addresses of a network.
+// NetworkSpec describes a network's addresses and the services available in it.
 type NetworkSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Cidr is the range of the network, as 10.88.0.0/24. Networks must not overlap. Default: what the provider says, for a
-	// network that is not managed.
+	// The address range, for example 10.88.0.0/24. Networks must not overlap. Default, unless managed is set: the range that the
+	// provider reports.
 	Cidr string `protobuf:"bytes,1,opt,name=cidr,proto3" json:"cidr,omitempty"`
-	// Provider names the provider whose network this is.
+	// The name of the Provider that the network belongs to.
 	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
-	// Gateway is the router's address. Default: the first of the range. Machines get the others.
+	// The router's address, which is never assigned to a machine. Default: the first address in the range.
 	Gateway string `protobuf:"bytes,3,opt,name=gateway,proto3" json:"gateway,omitempty"`
-	// Managed says that Provisionr assigns the addresses; otherwise the provider reports them.
+	// If true, Provisionr assigns the machines' addresses. Otherwise the provider does.
 	Managed bool `protobuf:"varint,4,opt,name=managed,proto3" json:"managed,omitempty"`
-	// NtpServers, DnsServers and HttpProxy are what the network offers to its machines.
+	// The default NTP servers for machines in this network.
 	NtpServers []string `protobuf:"bytes,5,rep,name=ntp_servers,json=ntpServers,proto3" json:"ntp_servers,omitempty"`
+	// The DNS servers for machines in this network.
 	DnsServers []string `protobuf:"bytes,6,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"`
-	HttpProxy  string   `protobuf:"bytes,7,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
-	// Id is the provider's own id or name of the network, as vpc-0a1b2c3d, or a tag that it alone has, as tag:KEY=VALUE at AWS and tag:TAG
-	// at OpenStack. Default: the account's default network.
+	// The URL of an HTTP proxy for the machines' package manager.
+	HttpProxy string `protobuf:"bytes,7,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
+	// The network's ID or name at the provider, for example vpc-0a1b2c3d, or a tag that matches exactly one network: tag:KEY=VALUE
+	// on AWS, tag:TAG on OpenStack. Default: the account's default network.
 	Id string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
-	// Subnets are the provider's ids, names or tags of the subnets to use, in order. Default: all of the network.
+	// The subnets to use, by ID, name or tag, in order of preference. Default: chosen from all subnets of the network.
 	Subnets []string `protobuf:"bytes,9,rep,name=subnets,proto3" json:"subnets,omitempty"`
-	// PackageMirrors replace the operating system's own package sources: by the beginning of a source's URI, what it becomes.
+	// Mirrors for the operating system's package sources. Each key is a URL prefix, and its value replaces that prefix.
 	PackageMirrors map[string]string `protobuf:"bytes,10,rep,name=package_mirrors,json=packageMirrors,proto3" json:"package_mirrors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// ProxyEnvironment gives http_proxy to services and logins too, beside the package manager.
+	// Also set httpProxy in the environment of services and login sessions.
 	ProxyEnvironment bool `protobuf:"varint,11,opt,name=proxy_environment,json=proxyEnvironment,proto3" json:"proxy_environment,omitempty"`
-	// Reverse is octet, where whole reverse zones on octet boundaries are served, or classless (RFC 2317), where only the range's own
-	// zone is, as 64/26.0.0.10.in-addr.arpa, for ranges longer than 24 bits whose neighbours are somebody else's. Default: octet.
+	// How reverse DNS zones are cut. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this
+	// range's zone is served, for example 64/26.0.0.10.in-addr.arpa; use it when you own only part of a /24. Default: octet.
 	Reverse string `protobuf:"bytes,13,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	// NoProxy are hosts, domains and ranges that are reached without the proxy.
+	// Hosts, domains and address ranges that bypass the proxy.
 	NoProxy       []string `protobuf:"bytes,12,rep,name=no_proxy,json=noProxy,proto3" json:"no_proxy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1061,13 +1073,17 @@ func (x *NetworkSpec) GetNoProxy() []string {
 	return nil
 }
 
-// Zone is a DNS domain that the servers answer for.
+// Zone is a DNS domain for which the servers are authoritative.
 type Zone struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ApiVersion    string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Metadata      *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec          *ZoneSpec              `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always provisionr/v1.
+	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
+	// Always Zone.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The zone's name and labels.
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The zone's domain, records and settings.
+	Spec          *ZoneSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1133,16 +1149,16 @@ func (x *Zone) GetSpec() *ZoneSpec {
 // ZoneSpec is a domain and its static records.
 type ZoneSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Domain without a final dot, as provisionr.internal.
+	// The domain, without a trailing dot, for example provisionr.internal.
 	Domain string `protobuf:"bytes,1,opt,name=domain,proto3" json:"domain,omitempty"`
-	// Ttl of all records in seconds. Default: 30.
+	// The TTL of all records, in seconds. Default: 30.
 	Ttl uint32 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Records are names that the user adds.
+	// Static records, served in addition to those generated for machines and pools.
 	Records []*StaticRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
-	// Transfer lets secondary servers follow the zone (RFC 5936, RFC 1995). Default: none may.
+	// Allow zone transfers to secondary servers (RFC 5936, RFC 1995). Default: transfers are refused.
 	Transfer *ZoneTransfer `protobuf:"bytes,4,opt,name=transfer,proto3" json:"transfer,omitempty"`
-	// Dnssec is off, presigned or online. A presigned zone can be transferred; one that is signed online hides the names that it
-	// has (RFC 9824) and is not transferred. Default: off. The reverse zones follow the default zone.
+	// One of off, presigned or online. A presigned zone can be transferred. Online signing prevents zone enumeration (RFC 9824) but
+	// does not support transfers. Reverse zones use the default zone's setting. Default: off.
 	Dnssec        string `protobuf:"bytes,5,opt,name=dnssec,proto3" json:"dnssec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1213,12 +1229,12 @@ func (x *ZoneSpec) GetDnssec() string {
 	return ""
 }
 
-// ZoneTransfer says who may have copies of a zone.
+// ZoneTransfer controls which secondary servers may copy a zone.
 type ZoneTransfer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Keys sign the transfers; one of them is required for each (RFC 8945).
+	// TSIG keys (RFC 8945). Every transfer request must be signed with one of them.
 	Keys []*TransferKey `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	// Secondaries are told of changes at once (RFC 1996).
+	// Servers that receive a NOTIFY (RFC 1996) when the zone changes.
 	Secondaries   []*Secondary `protobuf:"bytes,2,rep,name=secondaries,proto3" json:"secondaries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1271,11 +1287,11 @@ func (x *ZoneTransfer) GetSecondaries() []*Secondary {
 // TransferKey is a TSIG key (RFC 8945).
 type TransferKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the key, as the secondary has it, without a final dot.
+	// The key name as configured on the secondary, without a trailing dot.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Algorithm is hmac-sha256, hmac-sha384 or hmac-sha512. Default: hmac-sha256.
+	// One of hmac-sha256, hmac-sha384 or hmac-sha512. Default: hmac-sha256.
 	Algorithm string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
-	// Secret names the Secret that holds the key in base64, as tsig-keygen prints it.
+	// The name of the Secret that contains the key in base64, as printed by tsig-keygen.
 	Secret        string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1335,9 +1351,9 @@ func (x *TransferKey) GetSecret() string {
 // Secondary is a server that keeps a copy of a zone.
 type Secondary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Address is IP or IP:PORT, by default port 53.
+	// IP or IP:PORT. The default port is 53.
 	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	// Key is the name of the transfer key that signs what it is told. Default: the first.
+	// The name of the transfer key that signs NOTIFY messages. Default: the first key.
 	Key           string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1387,20 +1403,22 @@ func (x *Secondary) GetKey() string {
 	return ""
 }
 
-// StaticRecord is a name with addresses, an alias of another name, or other data.
+// StaticRecord defines the DNS records of one name.
 type StaticRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name relative to the domain, as www or _ldap._tcp.corp; @ is the domain itself, which has no addresses and no alias.
+	// The name relative to the domain, for example www or _ldap._tcp.corp. Use @ for the domain itself, which cannot have addresses
+	// or a cname.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Addresses, IPv4 or IPv6.
+	// IPv4 and IPv6 addresses, served as A and AAAA records.
 	Addresses []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// Cname makes the name an alias of another, which is relative to the domain or absolute with a final dot. It excludes all else.
+	// The target of a CNAME record, relative to the domain unless it ends in a dot. Cannot be combined with other record types.
 	Cname string `protobuf:"bytes,3,opt,name=cname,proto3" json:"cname,omitempty"`
-	// Text are TXT records.
+	// TXT records.
 	Text []string `protobuf:"bytes,4,rep,name=text,proto3" json:"text,omitempty"`
-	// Services are SRV records (RFC 2782).
+	// SRV records (RFC 2782).
 	Services []*ServiceRecord `protobuf:"bytes,5,rep,name=services,proto3" json:"services,omitempty"`
-	// Caa are CAA records (RFC 8659), as "0 issue \"ca.example.net\"". At the domain itself they replace the one that forbids all.
+	// CAA records (RFC 8659), for example `0 issue "ca.example.net"`. On @, they replace the default record that forbids all
+	// certificate issuance.
 	Caa           []string `protobuf:"bytes,6,rep,name=caa,proto3" json:"caa,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1480,11 +1498,14 @@ func (x *StaticRecord) GetCaa() []string {
 
 // ServiceRecord is one SRV record (RFC 2782).
 type ServiceRecord struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Priority uint32                 `protobuf:"varint,1,opt,name=priority,proto3" json:"priority,omitempty"`
-	Weight   uint32                 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
-	Port     uint32                 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
-	// Target is a name relative to the domain, or absolute with a final dot.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Clients try targets with a lower priority value first.
+	Priority uint32 `protobuf:"varint,1,opt,name=priority,proto3" json:"priority,omitempty"`
+	// The relative share of traffic among targets with the same priority.
+	Weight uint32 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
+	// The port that the service listens on.
+	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	// The target host, relative to the domain unless it ends in a dot.
 	Target        string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1548,26 +1569,26 @@ func (x *ServiceRecord) GetTarget() string {
 	return ""
 }
 
-// ZoneKey is a DNSSEC key of one origin: ECDSA P-256 with SHA-256, signing both keys and records (RFC 6781 section 3.1). Its
-// metadata name is ORIGIN/TAG.
+// ZoneKey is a zone's DNSSEC key: an ECDSA P-256/SHA-256 combined signing key (RFC 6781 section 3.1). Its metadata name is
+// ORIGIN/TAG.
 type ZoneKey struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// Origin is the zone's name without a final dot.
+	// The zone's domain, without a trailing dot.
 	Origin string `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Tag is the key tag (RFC 4034 appendix B).
+	// The key tag (RFC 4034 appendix B).
 	Tag uint32 `protobuf:"varint,3,opt,name=tag,proto3" json:"tag,omitempty"`
-	// State is published (resolvers learn it), active (it signs) or retired (its signatures may still be remembered).
+	// One of published (visible but not yet signing the zone), active (signing) or retired (its signatures may still be cached).
 	State string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
-	// Since is when the state began.
+	// When the key entered its current state.
 	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
-	// PublicKey is the DNSKEY's key field (RFC 6605): 64 octets.
+	// The 64-byte public key field of the DNSKEY record (RFC 6605).
 	PublicKey []byte `protobuf:"bytes,6,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
-	// Ciphertext of the private key under the cluster's data key. Never leaves the servers.
+	// The private key, encrypted with the cluster's data key. Never leaves the servers.
 	Ciphertext []byte `protobuf:"bytes,7,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
-	// KeyVersion is that of the data key.
+	// The version of the data key that encrypted the private key.
 	KeyVersion uint64 `protobuf:"varint,8,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
-	// Signed is when the signatures of the zone were last made anew; they are valid from an hour before.
+	// When the zone's signatures were last refreshed. Their validity starts one hour earlier.
 	Signed        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=signed,proto3" json:"signed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1666,20 +1687,20 @@ func (x *ZoneKey) GetSigned() *timestamppb.Timestamp {
 	return nil
 }
 
-// Slot is a stable name <pool>-<index> with one holder and at most one heir.
+// Slot is a stable machine name, POOL-INDEX, that passes from a machine to its replacement.
 type Slot struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Pool     string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Index counts from 1 within the pool.
+	// The slot's number within the pool, starting at 1.
 	Index uint32 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// Holder is the id of the machine that has the name now.
+	// The ID of the machine that currently has the name.
 	Holder string `protobuf:"bytes,4,opt,name=holder,proto3" json:"holder,omitempty"`
-	// Heir is the id of the machine that gets the name when the holder lets go.
+	// The ID of the replacement machine that will take over the name, if any.
 	Heir string `protobuf:"bytes,5,opt,name=heir,proto3" json:"heir,omitempty"`
-	// Fqdn without a final dot.
+	// The fully qualified name, without a trailing dot.
 	Fqdn string `protobuf:"bytes,6,opt,name=fqdn,proto3" json:"fqdn,omitempty"`
-	// Served says that a machine of the slot was ready before: it is missed while it has none that is.
+	// True once the slot has had a ready machine. From then on, it counts as unavailable whenever it has none.
 	Served        bool `protobuf:"varint,7,opt,name=served,proto3" json:"served,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1764,15 +1785,15 @@ func (x *Slot) GetServed() bool {
 	return false
 }
 
-// AddressClaim says which machine has an address of a network. Its metadata name is NETWORK/ADDRESS.
+// AddressClaim assigns a network address to a machine. Its metadata name is NETWORK/ADDRESS.
 type AddressClaim struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Network  string                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"`
 	Address  string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Machine is the id of the machine that has the address; empty while the address cools down before its next use.
+	// The ID of the machine that uses the address. Empty once the address is released.
 	Machine string `protobuf:"bytes,4,opt,name=machine,proto3" json:"machine,omitempty"`
-	// Released is the log index at which the last machine let go: the least recently released address is used next.
+	// The log index at which the address was released. The least recently released address is reused first.
 	Released      uint64 `protobuf:"varint,5,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

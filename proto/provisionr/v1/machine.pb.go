@@ -22,35 +22,35 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Phase is where a machine is in its life.
+// Phase is a stage in a machine's lifecycle.
 type Phase int32
 
 const (
 	Phase_PHASE_UNSPECIFIED Phase = 0
-	// Pending: recorded, not yet asked of the provider.
+	// The machine is recorded but has not been requested from the provider.
 	Phase_PHASE_PENDING Phase = 1
-	// Launching: the launch request is committed and may be in flight.
+	// The launch request is committed and may be in flight.
 	Phase_PHASE_LAUNCHING Phase = 2
-	// Booting: the provider has it; no sign of life yet.
+	// The provider has created the machine, which has not yet contacted a server.
 	Phase_PHASE_BOOTING Phase = 3
-	// Joining: cloud-init has called, or the agent has asked to join.
+	// Cloud-init has contacted a server, or the agent has asked to join.
 	Phase_PHASE_JOINING Phase = 4
-	// Converging: the agent is connected and at work.
+	// The agent is connected and is applying the desired state.
 	Phase_PHASE_CONVERGING Phase = 5
-	// Ready: every assumption is proven.
+	// Every assumption is proven.
 	Phase_PHASE_READY Phase = 6
-	// Degraded: was ready; a proof fails.
+	// The machine was ready, but a proof now fails.
 	Phase_PHASE_DEGRADED Phase = 7
-	// Unreachable: the agent is silent.
+	// The agent is disconnected.
 	Phase_PHASE_UNREACHABLE Phase = 8
-	// Draining: on its way out. It has left the names that it shares, and goes when its clients have forgotten it and the pool's command
-	// before leaving is over.
+	// The machine has been removed from shared DNS names. It is terminated once cached answers have expired and
+	// rollout.beforeLeaving has finished.
 	Phase_PHASE_DRAINING Phase = 9
-	// Terminating: the provider is asked to delete it.
+	// The provider has been asked to delete the machine.
 	Phase_PHASE_TERMINATING Phase = 10
-	// Gone: the provider has confirmed its absence.
+	// The provider has confirmed that the machine no longer exists.
 	Phase_PHASE_GONE Phase = 11
-	// Failed: a deadline passed or the launch was refused; evidence is kept until it is replaced.
+	// A deadline expired or the launch was rejected. Boot evidence is kept until the machine is replaced.
 	Phase_PHASE_FAILED Phase = 12
 )
 
@@ -168,7 +168,7 @@ func (ProofState) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{1}
 }
 
-// Machine is one machine of a pool. Its metadata name is its id, which no other machine ever has.
+// Machine is one machine of a pool. Its metadata name is its ID, which is never reused.
 type Machine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Metadata      *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
@@ -233,16 +233,16 @@ func (x *Machine) GetStatus() *MachineStatus {
 type MachineSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Slot is the machine's stable name within the zone, as zk-1.
+	// The machine's stable name, for example zk-1.
 	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	// Index is the slot's number within the pool, from 1.
+	// The slot's number within the pool, starting at 1.
 	Index    uint32 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	Provider string `protobuf:"bytes,4,opt,name=provider,proto3" json:"provider,omitempty"`
 	Network  string `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`
 	Zone     string `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Fqdn without a final dot.
+	// The fully qualified name, without a trailing dot.
 	Fqdn string `protobuf:"bytes,7,opt,name=fqdn,proto3" json:"fqdn,omitempty"`
-	// PoolGeneration is the pool generation that the machine was created for.
+	// The pool generation that the machine was created for.
 	PoolGeneration uint64           `protobuf:"varint,8,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
 	Os             *OperatingSystem `protobuf:"bytes,9,opt,name=os,proto3" json:"os,omitempty"`
 	Hardware       *Hardware        `protobuf:"bytes,10,opt,name=hardware,proto3" json:"hardware,omitempty"`
@@ -374,68 +374,66 @@ func (x *MachineSpec) GetSpot() *Spot {
 	return nil
 }
 
-// MachineStatus is what is known of a machine.
+// MachineStatus is the observed state of a machine.
 type MachineStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Phase Phase                  `protobuf:"varint,1,opt,name=phase,proto3,enum=provisionr.v1.Phase" json:"phase,omitempty"`
-	// Reason says why the machine is in this phase.
+	// Why the machine is in this phase.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Since is when the phase began.
+	// When the phase began.
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
-	// Deadline is when the phase counts as failed; unset means no deadline.
+	// When the phase times out. Unset if it has no deadline.
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// Address is the machine's address in its network.
+	// The machine's address in its network.
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	// ProviderId is the provider's own name of the machine.
+	// The provider's ID for the instance.
 	ProviderId string `protobuf:"bytes,6,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
-	// Attempt counts the launch attempts, from 1. The join token is bound to it.
+	// The number of the launch attempt, starting at 1. A join token is valid for one attempt only.
 	Attempt uint32 `protobuf:"varint,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Launch is the complete launch request, committed before the provider is called.
+	// The complete launch request, committed before the provider is called.
 	Launch *LaunchRequest `protobuf:"bytes,8,opt,name=launch,proto3" json:"launch,omitempty"`
-	// LaunchedAt is when the last launch attempt was committed.
+	// When the latest launch attempt was committed.
 	LaunchedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=launched_at,json=launchedAt,proto3" json:"launched_at,omitempty"`
-	// KeyFingerprint is the SHA-256 of the agent's public key, bound at its first use of the token.
+	// The SHA-256 of the agent's public key, recorded when the join token is first used.
 	KeyFingerprint string `protobuf:"bytes,10,opt,name=key_fingerprint,json=keyFingerprint,proto3" json:"key_fingerprint,omitempty"`
-	// CertificateSerial is the serial of the newest certificate issued.
+	// The serial number of the latest certificate issued to the agent.
 	CertificateSerial string `protobuf:"bytes,11,opt,name=certificate_serial,json=certificateSerial,proto3" json:"certificate_serial,omitempty"`
-	// SessionSeen says that the agent has had a session with its present key: the join token is used up.
+	// True once the agent has opened a session with its current key. The join token is invalid from then on.
 	SessionSeen bool `protobuf:"varint,12,opt,name=session_seen,json=sessionSeen,proto3" json:"session_seen,omitempty"`
-	// Quarantined says why the machine's identity is not trusted any more; empty otherwise.
+	// Why the machine's identity is no longer trusted. Empty if it is trusted.
 	Quarantined string       `protobuf:"bytes,13,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
 	Agent       *AgentStatus `protobuf:"bytes,14,opt,name=agent,proto3" json:"agent,omitempty"`
-	// Evidence is kept of a failed boot.
+	// Diagnostics from a failed boot.
 	Evidence *BootEvidence `protobuf:"bytes,15,opt,name=evidence,proto3" json:"evidence,omitempty"`
-	// AbsentSince is when the provider first reported absence while terminating.
+	// When the provider first reported the terminating machine as absent.
 	AbsentSince *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"`
-	// BootStage is the newest sign of life of the boot: a beacon of the cloud-init stub.
+	// The latest stage reported by the cloud-init boot script.
 	BootStage string `protobuf:"bytes,17,opt,name=boot_stage,json=bootStage,proto3" json:"boot_stage,omitempty"`
-	// Notice is the provider's announcement that it will take the machine away.
+	// The provider's warning that it will reclaim or disrupt the machine.
 	Notice *Notice `protobuf:"bytes,18,opt,name=notice,proto3" json:"notice,omitempty"`
-	// Address6 is the machine's IPv6 address where address is an IPv4 one.
+	// The IPv6 address of a dual-stack machine.
 	Address6 string `protobuf:"bytes,19,opt,name=address6,proto3" json:"address6,omitempty"`
-	// Facts are what the agent last said about its machine.
+	// System information last reported by the agent.
 	Facts *Facts `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`
-	// VpnAddress is the machine's address in its pool's Vpn, assigned when its public key was first reported.
+	// The machine's VPN address, assigned when it first reports its WireGuard public key.
 	VpnAddress string `protobuf:"bytes,21,opt,name=vpn_address,json=vpnAddress,proto3" json:"vpn_address,omitempty"`
-	// Vpn is the Vpn that vpn_address belongs to.
+	// The Vpn that the VPN address belongs to.
 	Vpn string `protobuf:"bytes,22,opt,name=vpn,proto3" json:"vpn,omitempty"`
-	// Reboot is under way.
+	// The reboot in progress, if any.
 	Reboot *Reboot `protobuf:"bytes,23,opt,name=reboot,proto3" json:"reboot,omitempty"`
-	// LastReboot is the newest that is over. It did not happen where its boot id is still the agent's.
+	// The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
 	LastReboot *Reboot `protobuf:"bytes,24,opt,name=last_reboot,json=lastReboot,proto3" json:"last_reboot,omitempty"`
-	// ProvenGeneration is the newest generation of its pool that was true on the machine: its agent had converged to all that
-	// the generation asks of it, and every assumption was proven after that.
+	// The latest pool generation that the agent fully applied and then proved.
 	ProvenGeneration uint64 `protobuf:"varint,25,opt,name=proven_generation,json=provenGeneration,proto3" json:"proven_generation,omitempty"`
-	// Lost says that an administrator ended the record without its provider: the machine may run still.
+	// True if an administrator declared the machine lost. The provider did not confirm deletion, so it may still be running.
 	Lost bool `protobuf:"varint,26,opt,name=lost,proto3" json:"lost,omitempty"`
-	// Release is the generation of its pool that the machine was given before the others; it counts where it is newer than the
-	// settled one.
+	// The generation released to this machine in an early wave. Applies only if it is newer than the pool's settled generation.
 	Release uint64 `protobuf:"varint,27,opt,name=release,proto3" json:"release,omitempty"`
-	// Turn lets the machine interrupt what it serves.
+	// Set while the machine is allowed to interrupt its services.
 	Turn *Turn `protobuf:"bytes,28,opt,name=turn,proto3" json:"turn,omitempty"`
-	// ProvenAt is when the proven generation was recorded.
+	// When the proven generation was recorded.
 	ProvenAt *timestamppb.Timestamp `protobuf:"bytes,29,opt,name=proven_at,json=provenAt,proto3" json:"proven_at,omitempty"`
-	// Replace says why a person wants another machine in its place.
+	// Why an operator asked to replace the machine. Empty if no replacement is requested.
 	Replace       string `protobuf:"bytes,30,opt,name=replace,proto3" json:"replace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -681,13 +679,13 @@ func (x *MachineStatus) GetReplace() string {
 	return ""
 }
 
-// Turn is the leave to interrupt what a machine serves. It ends when the machine is proven again and its pool healthy.
+// Turn is a machine's permission to interrupt its services. It ends when the machine is proven again and the pool's checks pass.
 type Turn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Reason says what is interrupted, and for what.
+	// What is interrupted, and why.
 	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
-	// Deadline is when the change counts as failed.
+	// The change fails if the machine is not proven by this time.
 	Deadline      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -747,7 +745,7 @@ func (x *Turn) GetDeadline() *timestamppb.Timestamp {
 // Reboot is a reboot that the servers asked for.
 type Reboot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// BootId that the machine had before.
+	// The machine's boot ID before the reboot.
 	BootId        string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Since         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
@@ -814,20 +812,21 @@ func (x *Reboot) GetDeadline() *timestamppb.Timestamp {
 	return nil
 }
 
-// Facts are what an agent says about its machine.
+// Facts is the system information that an agent reports.
 type Facts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// OsRelease is PRETTY_NAME of os-release(5); Kernel that of uname(2).
-	OsRelease    string `protobuf:"bytes,1,opt,name=os_release,json=osRelease,proto3" json:"os_release,omitempty"`
+	// PRETTY_NAME from os-release(5).
+	OsRelease string `protobuf:"bytes,1,opt,name=os_release,json=osRelease,proto3" json:"os_release,omitempty"`
+	// The kernel release from uname(2).
 	Kernel       string `protobuf:"bytes,2,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	Architecture string `protobuf:"bytes,3,opt,name=architecture,proto3" json:"architecture,omitempty"`
-	// SshHostKeys are the public host keys, in the form of authorized_keys(5) without comments.
+	// Public host keys in authorized_keys(5) format, without comments.
 	SshHostKeys []string `protobuf:"bytes,4,rep,name=ssh_host_keys,json=sshHostKeys,proto3" json:"ssh_host_keys,omitempty"`
-	// VpnPublicKey is the machine's WireGuard key, base64.
+	// The machine's WireGuard public key, in base64.
 	VpnPublicKey string `protobuf:"bytes,5,opt,name=vpn_public_key,json=vpnPublicKey,proto3" json:"vpn_public_key,omitempty"`
-	// RebootRequired says why the machine should be rebooted; empty means that it need not be.
+	// Why the machine needs a reboot. Empty if it does not.
 	RebootRequired string `protobuf:"bytes,6,opt,name=reboot_required,json=rebootRequired,proto3" json:"reboot_required,omitempty"`
-	// Cpus and MemoryMib as the machine sees them.
+	// The number of CPUs visible to the machine.
 	Cpus          uint32 `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	MemoryMib     uint32 `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -920,12 +919,12 @@ func (x *Facts) GetMemoryMib() uint32 {
 	return 0
 }
 
-// Notice announces that the provider will take a machine away or disturb it.
+// Notice is a provider's warning that it will reclaim or disrupt a machine.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Kind is spot or maintenance.
+	// Either spot or maintenance.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// At is when it will happen; unset means at any time.
+	// The scheduled time. If unset, it can happen at any moment.
 	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -988,25 +987,25 @@ type AgentStatus struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	BootId  string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// DesiredHash is the hash of the desired state that the agent has converged to.
+	// The hash of the desired state that the agent has converged to.
 	DesiredHash string `protobuf:"bytes,3,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
-	// PoolGeneration is the pool generation that the agent has converged to.
+	// The pool generation that the agent has converged to.
 	PoolGeneration uint64 `protobuf:"varint,4,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
-	// Converged says that the last converge run ended without an error.
+	// True if the last converge run had no errors.
 	Converged bool `protobuf:"varint,5,opt,name=converged,proto3" json:"converged,omitempty"`
-	// Message is the first error, or what is going on.
+	// The first error, or the current activity.
 	Message  string                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
 	Reported *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=reported,proto3" json:"reported,omitempty"`
-	// Program is the SHA-256 of the agent's program, in hexadecimal; empty where it is not known.
+	// The hex SHA-256 of the agent binary. Empty if unknown.
 	Program string `protobuf:"bytes,8,opt,name=program,proto3" json:"program,omitempty"`
-	// ProvenHash is the hash of the desired state that the agent had converged to when it began its newest whole set of proofs;
-	// empty before the first. Agents that do not say it leave it unset.
+	// The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round;
+	// unset for older agents that do not report it.
 	ProvenHash *string `protobuf:"bytes,9,opt,name=proven_hash,json=provenHash,proto3,oneof" json:"proven_hash,omitempty"`
-	// Interrupts is what the agent would interrupt and has no turn for, as "restart zookeeper.service".
+	// Disruptive steps that are waiting for a turn, for example "restart zookeeper.service".
 	Interrupts []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
-	// TakesTurns says that the agent waits for a turn before it interrupts something.
+	// True if this agent version waits for a turn before disruptive steps.
 	TakesTurns bool `protobuf:"varint,11,opt,name=takes_turns,json=takesTurns,proto3" json:"takes_turns,omitempty"`
-	// Failed says that message is an error.
+	// True if message describes an error.
 	Failed        bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1126,10 +1125,10 @@ func (x *AgentStatus) GetFailed() bool {
 	return false
 }
 
-// BootEvidence is kept of a boot that failed: bounded tails of logs.
+// BootEvidence holds diagnostics from a failed boot.
 type BootEvidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Console is the tail of the serial console or of the init log, at most 16 KiB.
+	// The last 16 KiB of the serial console or init log.
 	Console       string                 `protobuf:"bytes,1,opt,name=console,proto3" json:"console,omitempty"`
 	Taken         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=taken,proto3" json:"taken,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1180,7 +1179,7 @@ func (x *BootEvidence) GetTaken() *timestamppb.Timestamp {
 	return nil
 }
 
-// LaunchRequest is everything a provider needs to launch a machine, but for secrets, which are derived.
+// LaunchRequest contains everything a provider needs to launch a machine except secrets, which are derived at launch.
 type LaunchRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	MachineId   string                 `protobuf:"bytes,1,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
@@ -1192,26 +1191,26 @@ type LaunchRequest struct {
 	Fqdn        string                 `protobuf:"bytes,7,opt,name=fqdn,proto3" json:"fqdn,omitempty"`
 	Os          *OperatingSystem       `protobuf:"bytes,8,opt,name=os,proto3" json:"os,omitempty"`
 	Hardware    *Hardware              `protobuf:"bytes,9,opt,name=hardware,proto3" json:"hardware,omitempty"`
-	// Network, Address, PrefixLength and Gateway are the machine's addressing where Provisionr assigns it.
+	// The network. The address, prefix length and gateway that follow are set if Provisionr assigns addresses in it.
 	Network      string   `protobuf:"bytes,10,opt,name=network,proto3" json:"network,omitempty"`
 	Address      string   `protobuf:"bytes,11,opt,name=address,proto3" json:"address,omitempty"`
 	PrefixLength uint32   `protobuf:"varint,12,opt,name=prefix_length,json=prefixLength,proto3" json:"prefix_length,omitempty"`
 	Gateway      string   `protobuf:"bytes,13,opt,name=gateway,proto3" json:"gateway,omitempty"`
 	DnsServers   []string `protobuf:"bytes,14,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"`
 	HttpProxy    string   `protobuf:"bytes,15,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
-	// Seed is what the user-data is rendered from.
+	// The input for rendering the cloud-init user-data.
 	Seed *Seed `protobuf:"bytes,16,opt,name=seed,proto3" json:"seed,omitempty"`
-	// Choice is what the pool's wishes came to, in the provider's own terms.
+	// The provider resources selected to meet the pool's requirements.
 	Choice    *Choice    `protobuf:"bytes,17,opt,name=choice,proto3" json:"choice,omitempty"`
 	Image     *Image     `protobuf:"bytes,18,opt,name=image,proto3" json:"image,omitempty"`
 	Placement *Placement `protobuf:"bytes,19,opt,name=placement,proto3" json:"placement,omitempty"`
 	Spot      *Spot      `protobuf:"bytes,20,opt,name=spot,proto3" json:"spot,omitempty"`
-	// Labels are the pool's, for the provider's tags.
+	// The pool's labels, to be applied as tags.
 	Labels map[string]string `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// KeptDisks are the numbers in hardware.disks, from 1, of the disks that belong to the slot: the provider attaches those that
-	// exist and makes those that do not. Requests from before feature level 5 have none, and new disks for every machine.
+	// The positions in hardware.disks, starting at 1, of the disks that belong to the slot. The provider attaches them, creating
+	// any that are missing. Empty in requests below feature level 5, which always create new disks.
 	KeptDisks []uint32 `protobuf:"varint,22,rep,packed,name=kept_disks,json=keptDisks,proto3" json:"kept_disks,omitempty"`
-	// PublicAddress is the one of placement.public_addresses that is the machine's; the placement here has none.
+	// This machine's entry from placement.publicAddresses. The list itself is omitted from this request.
 	PublicAddress string `protobuf:"bytes,23,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1411,16 +1410,17 @@ func (x *LaunchRequest) GetPublicAddress() string {
 // KeptDisk is a disk that outlives its machines.
 type KeptDisk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id is the provider's own.
+	// The provider's ID for the disk.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Slot that it belongs to, as db-1, and its number in hardware.disks, from 1. A disk without a number is attached to no
-	// further machine: a root disk, or one of which it is not known any more.
-	Slot    string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The slot that owns the disk, for example db-1.
+	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The disk's position in hardware.disks, starting at 1. It is 0 for a root disk or if the position is unknown; such a disk is
+	// never reattached.
 	Number  uint32 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	SizeGib uint32 `protobuf:"varint,4,opt,name=size_gib,json=sizeGib,proto3" json:"size_gib,omitempty"`
-	// Zone that machines must be in to have it; empty where that does not matter.
+	// The availability zone that a machine must be in to attach the disk. Empty if any zone works.
 	Zone string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Machine is the id of the one that it is attached to, empty for none.
+	// The ID of the machine that the disk is attached to, if any.
 	Machine       string `protobuf:"bytes,6,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1498,35 +1498,35 @@ func (x *KeptDisk) GetMachine() string {
 	return ""
 }
 
-// Choice is one way to launch a machine, in the provider's own ids. It is decided before the launch and committed with it:
-// whoever repeats the launch sends the same.
+// Choice is one concrete way to launch a machine, in the provider's IDs. It is committed before the launch, so that every retry
+// sends the same request.
 type Choice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Image is the provider's id of the image, ImageName its name for people.
+	// The provider's image ID. The next field is its display name.
 	Image     string `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
 	ImageName string `protobuf:"bytes,2,opt,name=image_name,json=imageName,proto3" json:"image_name,omitempty"`
-	// Type is the provider's id of the machine type, TypeName its name for people.
+	// The provider's instance type ID. The next field is its display name.
 	Type     string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	TypeName string `protobuf:"bytes,4,opt,name=type_name,json=typeName,proto3" json:"type_name,omitempty"`
-	// Zone is the availability zone.
+	// The availability zone.
 	Zone string `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Network and Subnet are the provider's ids.
+	// The provider's network ID.
 	Network string `protobuf:"bytes,6,opt,name=network,proto3" json:"network,omitempty"`
 	Subnet  string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
-	// Groups are the ids of firewall groups.
+	// Firewall group IDs.
 	Groups []string `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Spot says that the capacity may be taken back; MaxPrice bounds its price for an hour.
+	// True for spot capacity. The next field is its maximum hourly price.
 	Spot     bool   `protobuf:"varint,9,opt,name=spot,proto3" json:"spot,omitempty"`
 	MaxPrice string `protobuf:"bytes,10,opt,name=max_price,json=maxPrice,proto3" json:"max_price,omitempty"`
-	// Architecture as GOARCH names it.
+	// The CPU architecture, as a GOARCH value.
 	Architecture string `protobuf:"bytes,11,opt,name=architecture,proto3" json:"architecture,omitempty"`
-	// RootDevice is the name of the image's root device, where the provider has such names.
+	// The name of the image's root device, if the provider uses device names.
 	RootDevice string `protobuf:"bytes,12,opt,name=root_device,json=rootDevice,proto3" json:"root_device,omitempty"`
 	Cpus       uint32 `protobuf:"varint,13,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	MemoryMib  uint32 `protobuf:"varint,14,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
-	// PriceClass for people, as on-demand or spot.
+	// The pricing model, for display, for example on-demand or spot.
 	PriceClass string `protobuf:"bytes,15,opt,name=price_class,json=priceClass,proto3" json:"price_class,omitempty"`
-	// Extra is what else the provider must have committed.
+	// Provider-specific values that must stay the same across retries.
 	Extra         map[string]string `protobuf:"bytes,16,rep,name=extra,proto3" json:"extra,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1674,7 +1674,7 @@ func (x *Choice) GetExtra() map[string]string {
 	return nil
 }
 
-// Wish is what is wanted of a provider for the machines of a pool.
+// Wish is a pool's requirements, which a provider resolves into an Offer.
 type Wish struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1685,7 +1685,7 @@ type Wish struct {
 	Placement *Placement             `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"`
 	Spot      *Spot                  `protobuf:"bytes,7,opt,name=spot,proto3" json:"spot,omitempty"`
 	Network   *Network               `protobuf:"bytes,8,opt,name=network,proto3" json:"network,omitempty"`
-	// Count is how many machines are wanted in all.
+	// The total number of machines required.
 	Count         uint32 `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1784,14 +1784,14 @@ func (x *Wish) GetCount() uint32 {
 	return 0
 }
 
-// Offer is what a provider has for a wish.
+// Offer lists the ways in which a provider can meet a Wish.
 type Offer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Choices in order of preference: the next is taken where one is out of capacity. There is at least one.
+	// At least one choice, in order of preference. If one is out of capacity, the next is tried.
 	Choices []*Choice `protobuf:"bytes,1,rep,name=choices,proto3" json:"choices,omitempty"`
-	// Warnings for a person, as that the account's quota is nearly used up.
+	// Warnings for the operator, for example that a quota is nearly exhausted.
 	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Notes say for a person why the choices are these, where the wish leaves them to the provider.
+	// Explanations of the defaults that the provider chose.
 	Notes         []string `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1848,15 +1848,15 @@ func (x *Offer) GetNotes() []string {
 	return nil
 }
 
-// Seed is what the cloud-init stub needs, but for the join token.
+// Seed contains everything the cloud-init boot script needs except the join token.
 type Seed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// CaPins are base64 SHA-256 hashes of the CA's public keys (RFC 7469 section 2.4).
+	// Base64 SHA-256 hashes of the CA public keys (RFC 7469 section 2.4).
 	CaPins []string `protobuf:"bytes,1,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"`
-	// ApiEndpoints and AgentEndpoints are host:port as reachable from the machine's network.
+	// These and the agent endpoints are host:port, as reachable from the machine's network.
 	ApiEndpoints   []string `protobuf:"bytes,2,rep,name=api_endpoints,json=apiEndpoints,proto3" json:"api_endpoints,omitempty"`
 	AgentEndpoints []string `protobuf:"bytes,3,rep,name=agent_endpoints,json=agentEndpoints,proto3" json:"agent_endpoints,omitempty"`
-	// AgentSha256 is the hexadecimal hash of the agent binary, by GOARCH.
+	// The hex SHA-256 of the agent binary, keyed by GOARCH.
 	AgentSha256   map[string]string `protobuf:"bytes,4,rep,name=agent_sha256,json=agentSha256,proto3" json:"agent_sha256,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	AgentVersion  string            `protobuf:"bytes,5,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1928,23 +1928,23 @@ func (x *Seed) GetAgentVersion() string {
 	return ""
 }
 
-// Proof is the newest evidence of one assumption about one machine by one observer.
+// Proof is the latest result of one observer checking one assumption about one machine.
 type Proof struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Machine is the id of the machine that the proof is about.
+	// The ID of the machine that was checked.
 	Machine string `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
-	// Assumption is its column, as dns.forward.
+	// The name of the assumption, for example dns.forward.
 	Assumption string `protobuf:"bytes,2,opt,name=assumption,proto3" json:"assumption,omitempty"`
-	// Observer is the id of the machine that looked: the machine itself or a peer.
+	// The ID of the machine that ran the check: the same machine or a peer.
 	Observer string     `protobuf:"bytes,3,opt,name=observer,proto3" json:"observer,omitempty"`
 	State    ProofState `protobuf:"varint,4,opt,name=state,proto3,enum=provisionr.v1.ProofState" json:"state,omitempty"`
 	Expected string     `protobuf:"bytes,5,opt,name=expected,proto3" json:"expected,omitempty"`
 	Found    string     `protobuf:"bytes,6,opt,name=found,proto3" json:"found,omitempty"`
-	// Remedy says what to do.
+	// How to fix a failure.
 	Remedy string `protobuf:"bytes,7,opt,name=remedy,proto3" json:"remedy,omitempty"`
-	// At is when the outcome last changed.
+	// When the result last changed.
 	At *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=at,proto3" json:"at,omitempty"`
-	// DesiredHash is the desired state of the observer that this was proven under.
+	// The hash of the observer's desired state at the time of the check.
 	DesiredHash   string `protobuf:"bytes,9,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

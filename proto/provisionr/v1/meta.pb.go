@@ -4,8 +4,9 @@
 // 	protoc        (unknown)
 // source: provisionr/v1/meta.proto
 
-// Package provisionr.v1 holds the resources (spec and status of every kind) and the public API services.
-// A resource message is at once the manifest, the payload of the Raft log and the row of the state.
+// Package provisionr.v1 defines the resources and the public API. One message per kind serves as the manifest, the Raft log
+// payload and the stored record. Field comments become docs/manifest.md and editor help, so they spell field names as manifests
+// do.
 
 package provisionrv1
 
@@ -27,17 +28,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Consistency says how fresh a read must be.
+// Consistency selects how up to date a read must be.
 type Consistency int32
 
 const (
-	// Leader, the default, unless said otherwise.
+	// Same as CONSISTENCY_LEADER.
 	Consistency_CONSISTENCY_UNSPECIFIED Consistency = 0
-	// Stale answers from this server's own state, however old.
+	// Read this server's local state, which may be arbitrarily old.
 	Consistency_CONSISTENCY_STALE Consistency = 1
-	// Leader answers at least what the leader had committed when asked, without confirming its leadership.
+	// Include everything the leader had committed when the request arrived, without confirming that it is still the leader.
 	Consistency_CONSISTENCY_LEADER Consistency = 2
-	// Linearizable confirms the leadership with a quorum first.
+	// Like CONSISTENCY_LEADER, but confirm leadership with a quorum first.
 	Consistency_CONSISTENCY_LINEARIZABLE Consistency = 3
 )
 
@@ -84,24 +85,25 @@ func (Consistency) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{0}
 }
 
-// Metadata names an object and tells its life so far. Users write name, labels and annotations; the rest is output only.
+// Metadata identifies an object. You set the name, labels and annotations; the server sets the rest.
 type Metadata struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is unique among the objects of its kind: a DNS label (RFC 1123 section 2.1), at most 63 characters.
+	// Unique among objects of the same kind. Must be a DNS label (RFC 1123 section 2.1) of at most 63 characters.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Labels are free keys and values to select by.
+	// Key-value pairs for selecting objects. A pool's labels also become tags on its cloud resources.
 	Labels map[string]string `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Annotations are free keys and values that Provisionr stores and does not read.
+	// Key-value pairs for your own use. Provisionr stores them and does not interpret them.
 	Annotations map[string]string `protobuf:"bytes,3,rep,name=annotations,proto3" json:"annotations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Uid is unique over all time, also when a name is used again. Output only.
+	// An ID that is never reused, even if the name is. Output only.
 	Uid string `protobuf:"bytes,10,opt,name=uid,proto3" json:"uid,omitempty"`
-	// Generation counts the changes of spec. Output only.
+	// Incremented on every change to the spec. Output only.
 	Generation uint64 `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Version is the log position that last changed this object. Output only; in a request it is a precondition.
+	// The log position of the object's last change. If a request sets it, the request fails unless it is still current. Output
+	// only.
 	Version *Version `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
-	// Created is when the object was first committed. Output only.
+	// When the object was created. Output only.
 	Created *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=created,proto3" json:"created,omitempty"`
-	// Deleted is when deletion was asked for; nothing undoes it. Output only.
+	// When deletion was requested. Deletion cannot be undone. Output only.
 	Deleted       *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -196,11 +198,11 @@ func (x *Metadata) GetDeleted() *timestamppb.Timestamp {
 // Version is a position in the history of one cluster. Versions compare by incarnation, then index, then sub.
 type Version struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Incarnation counts the restores from a snapshot, starting at 1.
+	// Starts at 1 and increases with every snapshot restore.
 	Incarnation uint64 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Index is the Raft log index.
+	// The Raft log index.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Sub is the position of the command within its log entry.
+	// The position of the command within its log entry.
 	Sub           uint32 `protobuf:"varint,3,opt,name=sub,proto3" json:"sub,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -270,8 +272,8 @@ var file_provisionr_v1_meta_proto_extTypes = []protoimpl.ExtensionInfo{
 
 // Extension fields to descriptorpb.FieldOptions.
 var (
-	// SinceLevel is the feature level from which on all members know the field: a command that sets it is refused below that
-	// level. Fields without it are known to every member that can be in the cluster.
+	// The feature level that introduced the field. A command that sets the field is rejected until the cluster reaches that level.
+	// Every supported server understands fields without this option.
 	//
 	// optional uint32 since_level = 50902;
 	E_SinceLevel = &file_provisionr_v1_meta_proto_extTypes[0]

@@ -27,15 +27,17 @@ const (
 // Pool is a set of machines that all match one set of assumptions.
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ApiVersion is always provisionr/v1.
+	// Always provisionr/v1.
 	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	// Kind is always Pool.
-	Kind     string    `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Always Pool.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The pool's name and labels. Its machines are named NAME-1, NAME-2 and so on.
 	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec     *PoolSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
-	// Status is output only.
+	// The desired state of the pool.
+	Spec *PoolSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The observed state of the pool. Output only.
 	Status *PoolStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
-	// Rollout is how far the present generation has come. Output only.
+	// The progress of the current generation. Output only.
 	Rollout       *Rollout `protobuf:"bytes,6,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -113,29 +115,30 @@ func (x *Pool) GetRollout() *Rollout {
 	return nil
 }
 
-// Rollout is what is recorded of the way that a pool's generations take to its machines.
+// Rollout is the stored progress of a pool's rollout.
 type Rollout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Settled is the newest generation that every machine is to have, and those that join: its first wave was proven.
+	// The latest generation released to the whole pool, which happens when its last wave starts. New machines get this generation.
 	Settled uint64 `protobuf:"varint,1,opt,name=settled,proto3" json:"settled,omitempty"`
-	// Members is how many machines the pool is to have for now, on the way to its size.
+	// The target number of machines for the current step of a resize.
 	Members uint32 `protobuf:"varint,2,opt,name=members,proto3" json:"members,omitempty"`
-	// Halted says why the present generation goes no further; empty where it does.
+	// Why the rollout of the current generation is halted. Empty if it is not.
 	Halted string `protobuf:"bytes,3,opt,name=halted,proto3" json:"halted,omitempty"`
-	// Paused says who asked that no working machine of the pool is interrupted; empty where nobody did.
+	// Who paused the pool's rollout. Empty if it is not paused.
 	Paused string `protobuf:"bytes,4,opt,name=paused,proto3" json:"paused,omitempty"`
-	// Approved is the newest generation that a person let go on after its first wave.
+	// The latest generation that an operator allowed to continue past its first wave.
 	Approved uint64 `protobuf:"varint,5,opt,name=approved,proto3" json:"approved,omitempty"`
-	// Since is when the present generation was committed or, after a halt, tried again.
+	// When the current generation was committed, or last resumed after a halt.
 	Since *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
-	// AtOnce is the generation that a person had all machines take together: none of them waits for a turn until it is proven on it.
+	// The generation that an operator forced on all machines at once. A machine needs no turn until this generation is proven on
+	// it.
 	AtOnce uint64 `protobuf:"varint,7,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	// Failed names the slot whose machine halted it: once that is proven after all, the generation goes on by itself.
+	// The slot whose failure halted the rollout. If its machine is proven later, the rollout resumes automatically.
 	Failed string `protobuf:"bytes,8,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Away are the numbers up to top whose machines went before those of higher ones: a person named them, or they did not serve. They
-	// come back, in this order, when the pool grows.
+	// Gaps in the slot numbering: slots removed ahead of higher-numbered ones, because an operator chose them or they were out of
+	// service. They are refilled in this order when the pool grows.
 	Away []uint32 `protobuf:"varint,9,rep,packed,name=away,proto3" json:"away,omitempty"`
-	// Top is the highest number that away says something about.
+	// The highest slot number covered by the list of gaps.
 	Top           uint32 `protobuf:"varint,10,opt,name=top,proto3" json:"top,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -241,16 +244,16 @@ func (x *Rollout) GetTop() uint32 {
 	return 0
 }
 
-// Revision is what a pool was specified as at one of its generations. The newest 20 are kept, and those that machines have.
+// Revision is a pool's spec at one generation. The latest 20 are kept, plus any that machines still use.
 type Revision struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	Spec       *PoolSpec              `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
-	// At and Caller say when it was committed, and by whom.
+	// When the generation was committed.
 	At     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
 	Caller *Caller                `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
-	// Proven says that it was true on all of the pool's machines.
+	// True if the generation was proven on all of the pool's machines.
 	Proven        bool `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -328,90 +331,92 @@ func (x *Revision) GetProven() bool {
 	return false
 }
 
-// PoolSpec is what the user wants of a pool.
+// PoolSpec is the desired state of a pool.
 type PoolSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Size is the number of machines, 0 to 10000. A manifest without it leaves a pool the size that it has; a new pool has none.
+	// The number of machines, 0 to 10000. If omitted, an existing pool keeps its size and a new pool is empty.
 	Size uint32 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
-	// MinSize is how many ready machines make the pool ready. Default: size.
+	// How many machines must be ready for the pool to be ready. Default: size.
 	MinSize *uint32 `protobuf:"varint,2,opt,name=min_size,json=minSize,proto3,oneof" json:"min_size,omitempty"`
-	// Provider names the Provider that the machines come from. Default: local.
+	// The name of the Provider that supplies the machines. Default: local.
 	Provider string `protobuf:"bytes,3,opt,name=provider,proto3" json:"provider,omitempty"`
-	// Zone names the Zone whose domain the machines are named in. Default: the zone named default.
+	// The name of the DNS Zone that contains the machines' names. Default: the zone named default.
 	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Network names the Network that the machines are addressed in. Default: the provider's own network.
+	// The name of the Network that the machines attach to. Default: the provider's own network.
 	Network string `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`
-	// Os is the operating system of every machine. Required.
+	// The operating system of every machine.
 	Os *OperatingSystem `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
-	// Hardware is the least that every machine must have.
+	// The minimum hardware of every machine.
 	Hardware *Hardware `protobuf:"bytes,7,opt,name=hardware,proto3" json:"hardware,omitempty"`
-	// Image is what machines boot from. Default: the provider's image of the operating system.
+	// The image that machines boot from. Default: the provider's image for the operating system.
 	Image *Image `protobuf:"bytes,8,opt,name=image,proto3" json:"image,omitempty"`
-	// Placement says where machines run and how they are attached there.
+	// Availability zones, public addresses and other cloud placement options.
 	Placement *Placement `protobuf:"bytes,9,opt,name=placement,proto3" json:"placement,omitempty"`
-	// Repositories are package sources beside the operating system's own.
+	// Package repositories to add to the operating system's own.
 	Repositories []*Repository `protobuf:"bytes,10,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// Packages are installed, in one transaction, from the operating system's and the given repositories. Daemons that a new package of
-	// Debian or Ubuntu starts do so once files, firewall and services are in place. On Fedora, and where a daemon is to be kept running or
-	// stopped, list it under services. What a machine already had stays as it is.
+	// Packages to install or remove, in one transaction. On Debian and Ubuntu, a newly installed package starts its daemons only
+	// after the pool's files, firewall and services are in place. List a daemon under services to keep it running or stopped, or to
+	// start it on Fedora. Other installed packages are left alone.
 	Packages []*Package `protobuf:"bytes,11,rep,name=packages,proto3" json:"packages,omitempty"`
-	// Files are written with literal or templated content.
+	// Files, directories and symbolic links.
 	Files []*File `protobuf:"bytes,12,rep,name=files,proto3" json:"files,omitempty"`
-	// Users are accounts with ssh access.
+	// Login accounts, with their SSH keys and sudo rights.
 	Users []*UserAccount `protobuf:"bytes,13,rep,name=users,proto3" json:"users,omitempty"`
-	// Ntp says where the time comes from and how far off it may be.
+	// Time servers and the allowed clock offset.
 	Ntp *Ntp `protobuf:"bytes,14,opt,name=ntp,proto3" json:"ntp,omitempty"`
-	// Firewall says who may connect. Everything that no rule allows is dropped.
+	// The host firewall. It is on by default and drops inbound connections that no rule allows.
 	Firewall *Firewall `protobuf:"bytes,15,opt,name=firewall,proto3" json:"firewall,omitempty"`
-	// Services are systemd units that must be enabled and running, or must not.
+	// The systemd units to keep running or stopped.
 	Services []*Service `protobuf:"bytes,16,rep,name=services,proto3" json:"services,omitempty"`
-	// Variables are values for templates: {{ .Vars.NAME }}.
+	// Values that templates read as {{ .Vars.NAME }}.
 	Variables map[string]string `protobuf:"bytes,17,rep,name=variables,proto3" json:"variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Aliases are further names in the zone for the pool's ready machines. The pool's own name is always one.
+	// Additional DNS names that resolve to the pool's ready machines. The pool's own name always does.
 	Aliases []string `protobuf:"bytes,18,rep,name=aliases,proto3" json:"aliases,omitempty"`
-	// Roles are what the pool's machines are, as datanode: rules and names may refer to a role instead of a pool.
+	// The roles of the pool's machines, for example datanode. Firewall rules and DNS names can refer to all pools that share a
+	// role.
 	Roles []string `protobuf:"bytes,19,rep,name=roles,proto3" json:"roles,omitempty"`
-	// Spot asks for capacity that the provider may take back, for a lower price.
+	// Use spot capacity, which costs less but which the provider can reclaim.
 	Spot *Spot `protobuf:"bytes,20,opt,name=spot,proto3" json:"spot,omitempty"`
-	// Safety bounds what may be taken away from the pool at a time.
+	// Limits on how many machines may be out of service, and when machines are replaced.
 	Safety *Safety `protobuf:"bytes,30,opt,name=safety,proto3" json:"safety,omitempty"`
-	// Verify says which proofs may be impossible without keeping a machine from being ready.
+	// Which proofs a machine needs in order to be ready.
 	Verify *VerifyPolicy `protobuf:"bytes,31,opt,name=verify,proto3" json:"verify,omitempty"`
-	// Mode is enforce, or audit: differences are reported and nothing is touched. Default: enforce.
+	// Either enforce, which corrects differences, or audit, which only reports them. Default: enforce.
 	Mode string `protobuf:"bytes,32,opt,name=mode,proto3" json:"mode,omitempty"`
-	// Downloads are binaries and archives fetched by hash.
+	// Binaries and archives to download and verify by hash.
 	Downloads []*Download `protobuf:"bytes,40,rep,name=downloads,proto3" json:"downloads,omitempty"`
-	// Groups are made before the accounts.
+	// Unix groups. They are created before the accounts.
 	Groups []*Group `protobuf:"bytes,41,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Ssh is what sshd allows.
+	// The SSH server's configuration.
 	Ssh *Ssh `protobuf:"bytes,42,opt,name=ssh,proto3" json:"ssh,omitempty"`
-	// Sysctl are kernel parameters by name, as vm.swappiness.
+	// Kernel parameters, keyed by name, for example vm.swappiness.
 	Sysctl map[string]string `protobuf:"bytes,43,rep,name=sysctl,proto3" json:"sysctl,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Modules are kernel modules.
+	// Kernel modules to load or block.
 	Modules []*KernelModule `protobuf:"bytes,44,rep,name=modules,proto3" json:"modules,omitempty"`
-	// Timezone as Europe/Berlin. Default: as the image has it.
+	// The time zone, for example Europe/Berlin. Default: the image's setting.
 	Timezone string `protobuf:"bytes,45,opt,name=timezone,proto3" json:"timezone,omitempty"`
-	// Locale as C.UTF-8 or de_DE.UTF-8, generated where missing. Default: as the image has it.
+	// The locale, for example C.UTF-8 or de_DE.UTF-8. It is generated if missing. Default: the image's setting.
 	Locale string `protobuf:"bytes,46,opt,name=locale,proto3" json:"locale,omitempty"`
-	// Swap is a swap file. Default: as the image has it.
+	// The swap file. Default: the image's setting.
 	Swap *Swap `protobuf:"bytes,47,opt,name=swap,proto3" json:"swap,omitempty"`
-	// Filesystems are made on further disks and mounted.
+	// File systems to create on data disks and mount.
 	Filesystems []*Filesystem `protobuf:"bytes,48,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
-	// Networking is what the interface has beside what the provider gave it.
+	// The MTU, additional addresses and routes of the machine's network interface.
 	Networking *Networking `protobuf:"bytes,49,opt,name=networking,proto3" json:"networking,omitempty"`
-	// Vpn attaches the machines to a Vpn.
+	// The VPN that the machines join.
 	Vpn *PoolVpn `protobuf:"bytes,50,opt,name=vpn,proto3" json:"vpn,omitempty"`
-	// OsPolicy is how the operating system itself is kept current.
+	// Automatic upgrades, reboots, SELinux and AppArmor.
 	OsPolicy *OsPolicy `protobuf:"bytes,51,opt,name=os_policy,json=osPolicy,proto3" json:"os_policy,omitempty"`
-	// Records are further names in the zone, kept as long as the pool is.
+	// Additional DNS records in the pool's zone. They are deleted with the pool.
 	Records []*StaticRecord `protobuf:"bytes,52,rep,name=records,proto3" json:"records,omitempty"`
-	// Endpoints are what the ready machines offer, as SRV records (RFC 2782) below the pool's name: _zookeeper._tcp.zk.
+	// Services to publish as SRV records (RFC 2782) that point to the ready machines, for example _zookeeper._tcp.zk.
 	Endpoints []*PoolEndpoint `protobuf:"bytes,53,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	// KeepSize says that size was not given: the pool keeps the one that it has. Without it a size of 0 is 0. It is never stored.
+	// Set in an API request to keep the pool's current size; otherwise a size of 0 empties the pool. The CLI sets it when a
+	// manifest omits size. It is never stored.
 	KeepSize bool `protobuf:"varint,54,opt,name=keep_size,json=keepSize,proto3" json:"keep_size,omitempty"`
-	// Rollout says how a change reaches the machines.
+	// How changes reach the machines: waves, maintenance windows and failure handling.
 	Rollout *RolloutPolicy `protobuf:"bytes,55,opt,name=rollout,proto3" json:"rollout,omitempty"`
-	// Checks say what healthy means, for each machine or for the pool as a whole.
+	// Health checks for each machine or for the pool as a whole.
 	Checks        []*Check `protobuf:"bytes,56,rep,name=checks,proto3" json:"checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -730,10 +735,11 @@ func (x *PoolSpec) GetChecks() []*Check {
 // PoolEndpoint is a service that each machine of a pool offers.
 type PoolEndpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Service is its name without the underscore (RFC 6335), as zookeeper.
+	// The service name without its leading underscore (RFC 6335), for example zookeeper.
 	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
-	// Protocol is tcp or udp. Default: tcp.
-	Protocol      string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// Either tcp or udp. Default: tcp.
+	Protocol string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// The port that the service listens on.
 	Port          uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -793,9 +799,9 @@ func (x *PoolEndpoint) GetPort() uint32 {
 // OperatingSystem is a distribution and its release, as /etc/os-release names them.
 type OperatingSystem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Distribution is the ID of os-release(5), as debian.
+	// The ID from os-release(5): debian, ubuntu or fedora.
 	Distribution string `protobuf:"bytes,1,opt,name=distribution,proto3" json:"distribution,omitempty"`
-	// Release is its number or its name, as "13" or trixie.
+	// The release number or code name, for example "13" or trixie.
 	Release       string `protobuf:"bytes,2,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -845,23 +851,23 @@ func (x *OperatingSystem) GetRelease() string {
 	return ""
 }
 
-// Hardware is the least a machine must have. Zero fields leave the choice to the provider.
+// Hardware is the minimum hardware of a machine. The provider chooses values for fields that are omitted.
 type Hardware struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Cpus is the number of virtual processors.
+	// The number of virtual CPUs.
 	Cpus uint32 `protobuf:"varint,1,opt,name=cpus,proto3" json:"cpus,omitempty"`
-	// MemoryMib is the memory in mebibytes.
+	// Memory in MiB.
 	MemoryMib uint32 `protobuf:"varint,2,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
-	// DiskGib is the size of the root disk in gibibytes.
+	// The size of the root disk in GiB.
 	DiskGib uint32 `protobuf:"varint,3,opt,name=disk_gib,json=diskGib,proto3" json:"disk_gib,omitempty"`
-	// Types are the provider's machine types, as m7i.large, in order of preference: the next is taken where one is out of
-	// capacity. Default: the least that has the processors and the memory.
+	// Instance types in order of preference, for example m7i.large. If one is out of capacity, the next is tried. Default: the
+	// smallest types with enough CPUs and memory.
 	Types []string `protobuf:"bytes,4,rep,name=types,proto3" json:"types,omitempty"`
-	// Architecture is amd64 or arm64, as GOARCH names them. Default: amd64.
+	// Either amd64 or arm64. Default: amd64.
 	Architecture string `protobuf:"bytes,5,opt,name=architecture,proto3" json:"architecture,omitempty"`
-	// RootDisk says what the root disk is like; its size is disk_gib.
+	// Options for the root disk. Set its size with diskGib.
 	RootDisk *Disk `protobuf:"bytes,6,opt,name=root_disk,json=rootDisk,proto3" json:"root_disk,omitempty"`
-	// Disks are further disks.
+	// Data disks. A disk is identified by its position in this list, so add new ones at the end.
 	Disks         []*Disk `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -949,21 +955,22 @@ func (x *Hardware) GetDisks() []*Disk {
 // Disk is a block device of a machine.
 type Disk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// SizeGib is the size in gibibytes.
+	// The size in GiB.
 	SizeGib uint32 `protobuf:"varint,1,opt,name=size_gib,json=sizeGib,proto3" json:"size_gib,omitempty"`
-	// Type is the provider's name of the kind, as gp3, pd-ssd or a volume type. Default: the provider's.
+	// The provider's disk or volume type, for example gp3 or pd-ssd. Default: chosen by the provider.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// Iops is the provisioned number of operations per second, where the type has it.
+	// Provisioned I/O operations per second, if the disk type supports it.
 	Iops uint32 `protobuf:"varint,3,opt,name=iops,proto3" json:"iops,omitempty"`
-	// ThroughputMibps is the provisioned throughput in MiB/s, where the type has it.
+	// Provisioned throughput in MiB/s, if the disk type supports it.
 	ThroughputMibps uint32 `protobuf:"varint,4,opt,name=throughput_mibps,json=throughputMibps,proto3" json:"throughput_mibps,omitempty"`
-	// Encrypted has the provider encrypt the disk.
+	// Encrypt the disk at the provider.
 	Encrypted bool `protobuf:"varint,5,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
-	// Keep has the disk outlive its machine: it belongs to the slot, as db-1, whose next machine gets it with all that is on it.
-	// A root disk that is kept is just left behind: machines boot from their image. Default: it is deleted with its machine.
+	// Keep the disk when its machine is deleted. The disk belongs to the slot, such as db-1, and is attached to that slot's next
+	// machine with its data intact. A kept root disk is never reattached, because machines always boot from their image. Default:
+	// the disk is deleted with its machine.
 	Keep bool `protobuf:"varint,6,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Key is the account's own key that the disk is encrypted with: the id, alias or ARN of a KMS key at AWS, the resource name of a key at
-	// Google Cloud. A kept disk keeps the key that it was made with. Default: the provider's key.
+	// A customer-managed encryption key: a KMS key ID, alias or ARN on AWS, or a key's resource name on Google Cloud. A kept disk
+	// retains the key it was created with. Default: the provider's key.
 	Key           string `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1048,22 +1055,22 @@ func (x *Disk) GetKey() string {
 	return ""
 }
 
-// Image chooses what machines boot from: by id, by parameter, by family, by url, or the newest by name and owner.
+// Image selects the boot image by ID, parameter, family or URL, or by name and owner.
 type Image struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id is the provider's own id, as ami-0a1b2c3d.
+	// The provider's image ID, for example ami-0a1b2c3d.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Name of the image; * stands for any characters, and the newest match is taken.
+	// The image name, in which * matches any characters. The newest match is used.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Owner is the account or project that the image belongs to.
+	// The account or project that owns the image.
 	Owner string `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Parameter is an AWS Systems Manager public parameter that holds the id, as /aws/service/debian/release/12/latest/amd64.
+	// An AWS Systems Manager public parameter that contains the image ID, for example /aws/service/debian/release/12/latest/amd64.
 	Parameter string `protobuf:"bytes,4,opt,name=parameter,proto3" json:"parameter,omitempty"`
-	// Family of Google Compute Engine images, whose newest is taken.
+	// A Google Compute Engine image family. Its newest image is used.
 	Family string `protobuf:"bytes,5,opt,name=family,proto3" json:"family,omitempty"`
-	// Url of a disk image in qcow2 or raw format, or its absolute path, for qemu. Sha256 is required with it.
+	// For qemu: the URL or absolute path of a qcow2 or raw disk image. Requires sha256.
 	Url string `protobuf:"bytes,6,opt,name=url,proto3" json:"url,omitempty"`
-	// Sha256 of the disk image, in hexadecimal.
+	// The SHA-256 of the disk image, in hexadecimal.
 	Sha256        string `protobuf:"bytes,7,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1148,35 +1155,36 @@ func (x *Image) GetSha256() string {
 	return ""
 }
 
-// Placement says where machines run and how they are attached there.
+// Placement controls where machines run in a cloud and how they attach to its network.
 type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Zones are the availability zones that machines may be in, in order. Default: those of the network's subnets.
+	// The availability zones to use, in order of preference. Default: the zones of the network's subnets.
 	Zones []string `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"`
-	// Group is the provider's placement group, server group or resource policy.
+	// An AWS placement group, OpenStack server group or Google Cloud resource policy.
 	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	// PublicAddress gives each machine a public IPv4 address as well.
+	// Also give each machine a public IPv4 address.
 	PublicAddress bool `protobuf:"varint,3,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
-	// Ipv6 gives each machine an IPv6 address as well.
+	// Also give each machine an IPv6 address.
 	Ipv6 bool `protobuf:"varint,4,opt,name=ipv6,proto3" json:"ipv6,omitempty"`
-	// KeyPair is the provider's name of an ssh key pair. Default: none; ssh access is the pool's users'.
+	// The name of an SSH key pair registered with the provider. Default: none; the pool's users define SSH access.
 	KeyPair string `protobuf:"bytes,5,opt,name=key_pair,json=keyPair,proto3" json:"key_pair,omitempty"`
-	// Identity is the instance profile or service account that machines act as. Default: none.
+	// The instance profile or service account that machines run as. Default: none.
 	Identity string `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
-	// PublicNetwork is the external network that public addresses come from, where the provider must be told.
+	// The external network that supplies public addresses, for providers that need one (OpenStack).
 	PublicNetwork string `protobuf:"bytes,7,opt,name=public_network,json=publicNetwork,proto3" json:"public_network,omitempty"`
-	// Spread has machines take the zones in turn by their numbers, db-1 the first and db-2 the second. Without it all are in the first
-	// zone that has room. It moves no machine that exists. Default: true, but false where group is given: such may be of one zone.
+	// Assign zones round-robin by slot number: db-1 to the first zone, db-2 to the second. If false, all machines go to the first
+	// zone with capacity. Existing machines are never moved. Default: true, unless group is set, because a group may be limited to
+	// one zone.
 	Spread *bool `protobuf:"varint,8,opt,name=spread,proto3,oneof" json:"spread,omitempty"`
-	// FirewallGroups are groups of the account's own that machines are in beside their pool's: ids or names of security groups, or all with
-	// a tag, as tag:KEY=VALUE at AWS and tag:TAG at OpenStack; network tags at Google Cloud. What they let in, the machines' own firewall
-	// still decides on.
+	// Existing cloud firewall groups to attach in addition to the pool's own. On AWS and OpenStack, give security group IDs or
+	// names, or select by tag with tag:KEY=VALUE (AWS) or tag:TAG (OpenStack). On Google Cloud, give network tags. The host
+	// firewall still filters the traffic they admit.
 	FirewallGroups []string `protobuf:"bytes,9,rep,name=firewall_groups,json=firewallGroups,proto3" json:"firewall_groups,omitempty"`
-	// PublicAddresses are addresses that the account has reserved, for the machines by their numbers: db-1 has the first, db-2 the second.
-	// Machines beyond the list have what publicAddress says. The next machine of a slot is launched when the one before is gone.
+	// Reserved public addresses, assigned by slot number: db-1 gets the first, db-2 the second. Any remaining machines follow
+	// publicAddress. A replacement for a machine with a reserved address launches only after the old machine is gone.
 	PublicAddresses []string `protobuf:"bytes,10,rep,name=public_addresses,json=publicAddresses,proto3" json:"public_addresses,omitempty"`
-	// MetadataHops is how many hops the answers of the instance metadata service go. With 2, containers on a bridge can ask it too, for the
-	// credentials of identity among others. Default: 1, the machine itself.
+	// The hop limit for responses from the instance metadata service. Set it to 2 to let bridged containers use the service,
+	// including the machine's cloud credentials. Default: 1, the machine only.
 	MetadataHops  uint32 `protobuf:"varint,11,opt,name=metadata_hops,json=metadataHops,proto3" json:"metadata_hops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1289,12 +1297,12 @@ func (x *Placement) GetMetadataHops() uint32 {
 	return 0
 }
 
-// Spot asks for capacity that the provider may take back.
+// Spot requests capacity that the provider can reclaim.
 type Spot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// MaxPrice is the most to pay for an hour, in the provider's currency, as "0.045". Default: the on-demand price.
+	// The maximum hourly price in the provider's currency, for example "0.045". Default: the on-demand price.
 	MaxPrice string `protobuf:"bytes,1,opt,name=max_price,json=maxPrice,proto3" json:"max_price,omitempty"`
-	// Fallback takes on-demand capacity where there is no spot capacity.
+	// Use on-demand capacity when no spot capacity is available.
 	Fallback      bool `protobuf:"varint,2,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1344,21 +1352,23 @@ func (x *Spot) GetFallback() bool {
 	return false
 }
 
-// Safety is the budget that repair, rollout and drift share.
+// Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits.
 type Safety struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// MaxUnavailable is how many machines may be unready at once by our own doing. Default: a quarter of size, at least 1.
+	// How many machines may be out of service before Provisionr stops interrupting healthy ones. Default: a quarter of size, at
+	// least 1.
 	MaxUnavailable *uint32 `protobuf:"varint,1,opt,name=max_unavailable,json=maxUnavailable,proto3,oneof" json:"max_unavailable,omitempty"`
-	// RepairDisabled keeps lost machines instead of replacing them.
+	// Do not replace unreachable machines automatically.
 	RepairDisabled bool `protobuf:"varint,2,opt,name=repair_disabled,json=repairDisabled,proto3" json:"repair_disabled,omitempty"`
-	// SilentAfter is how long an agent must be silent before its machine may be repaired. Default: 120s.
+	// How long an agent must be disconnected before its machine may be replaced. Default: 120s.
 	SilentAfter *durationpb.Duration `protobuf:"bytes,3,opt,name=silent_after,json=silentAfter,proto3" json:"silent_after,omitempty"`
-	// BootDeadline is how long a machine may take from launch to joining. Default: 600s.
+	// How long a machine has from launch until it joins the cluster. Default: 600s.
 	BootDeadline *durationpb.Duration `protobuf:"bytes,4,opt,name=boot_deadline,json=bootDeadline,proto3" json:"boot_deadline,omitempty"`
-	// ConvergeDeadline is how long a machine may take from joining to ready. Default: 1800s.
+	// How long a machine has from joining until it is ready. Default: 1800s.
 	ConvergeDeadline *durationpb.Duration `protobuf:"bytes,5,opt,name=converge_deadline,json=convergeDeadline,proto3" json:"converge_deadline,omitempty"`
-	// MaxSurge is how many machines may be launched beyond size, to take over from machines that are to be replaced. Default:
-	// 0, but for machines whose provider has announced their end. A machine with disks that are kept is always replaced in place.
+	// How many extra machines may run so that replacements start before the old machines are deleted. A machine with kept disks is
+	// always deleted first. Default: 0, except that a replacement starts early when the provider announces that it will reclaim a
+	// machine.
 	MaxSurge      *uint32 `protobuf:"varint,6,opt,name=max_surge,json=maxSurge,proto3,oneof" json:"max_surge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1436,12 +1446,12 @@ func (x *Safety) GetMaxSurge() uint32 {
 	return 0
 }
 
-// VerifyPolicy relaxes what ready means.
+// VerifyPolicy adjusts which proofs a machine needs in order to be ready.
 type VerifyPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unprovable lists assumptions, as clock, that may be unprovable on a ready machine.
+	// Assumptions that do not block readiness when they cannot be checked, for example clock.
 	Unprovable []string `protobuf:"bytes,1,rep,name=unprovable,proto3" json:"unprovable,omitempty"`
-	// Profiles are named sets of further proofs: hadoop.
+	// Named sets of additional proofs. The only profile is hadoop.
 	Profiles      []string `protobuf:"bytes,2,rep,name=profiles,proto3" json:"profiles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1491,16 +1501,16 @@ func (x *VerifyPolicy) GetProfiles() []string {
 	return nil
 }
 
-// PoolStatus is what is known of a pool. It is derived from its machines at each read.
+// PoolStatus is the observed state of a pool, computed from its machines on each read.
 type PoolStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ready is how many machines are ready, with the pool's present generation proven on them.
+	// The number of ready machines on which the current generation is proven.
 	Ready uint32 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
-	// Machines is how many machines exist, of any phase but gone.
+	// The number of machines in any phase except gone.
 	Machines uint32 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"`
-	// State is one of ready, progressing, degraded, deleting.
+	// One of ready, progressing, degraded or deleting.
 	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
-	// Message says why the state is what it is.
+	// Explains the state.
 	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,35 +23,34 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RolloutPolicy says how a change of the pool reaches its machines. How many machines may be out of service at once is
-// safety.maxUnavailable.
+// RolloutPolicy controls how a change to a pool reaches its machines. The number of machines that may be out of service at once
+// is set separately, by safety.maxUnavailable.
 type RolloutPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Waves are how many machines get a change together, as a number or a part of the pool, as 10%. Each wave waits until the one
-	// before it is proven; the last entry repeats. Default: 1, then all others.
+	// How many machines receive a change in each wave, as a count or a percentage of the pool such as 10%. A wave starts once the
+	// previous one is proven. The last entry repeats. Default: one machine, then all the rest.
 	Waves []string `protobuf:"bytes,1,rep,name=waves,proto3" json:"waves,omitempty"`
-	// Pause has each change wait for `provisionr rollout resume` once its first wave is proven.
+	// Stop each rollout after its first wave is proven, until someone runs `provisionr rollout resume`.
 	Pause bool `protobuf:"varint,2,opt,name=pause,proto3" json:"pause,omitempty"`
-	// HealthyFor is how long the machines of a wave must stay proven before the next wave begins. Default: 0s.
+	// How long a wave's machines must stay proven before the next wave starts. Default: 0s.
 	HealthyFor *durationpb.Duration `protobuf:"bytes,3,opt,name=healthy_for,json=healthyFor,proto3" json:"healthy_for,omitempty"`
-	// Deadline is how long a machine may take to be proven again once it has its turn. Default: 600s.
+	// How long a machine has, from the start of its turn, to be proven again. Default: 600s.
 	Deadline *durationpb.Duration `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// OnFailure says what happens when a machine fails with a change: halt keeps all others as they are and waits for a person;
-	// undo gives all machines the last specification that was proven. Default: halt.
+	// What to do when a change fails on a machine: halt leaves the other machines unchanged and waits for an operator; undo returns
+	// all machines to the last proven spec. Default: halt.
 	OnFailure string `protobuf:"bytes,5,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
-	// Windows are the times in which working machines may be interrupted. Default: at any time.
+	// Maintenance windows. Healthy machines start their turns only during these times. Default: any time.
 	Windows []*Window `protobuf:"bytes,6,rep,name=windows,proto3" json:"windows,omitempty"`
-	// Last is a command that succeeds on machines that are to be interrupted after all others, as the leader of an ensemble. It
-	// is run without a shell.
+	// A command that exits with 0 on the machines to interrupt last, such as the leader of an ensemble. Runs without a shell.
 	Last []string `protobuf:"bytes,7,rep,name=last,proto3" json:"last,omitempty"`
-	// MembersAtOnce is how many machines the pool gains or loses at once: the next wait until the pool is whole. An ensemble that
-	// votes needs 1. Default: all at once.
+	// How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set
+	// it to 1 for quorum-based services. Default: no limit.
 	MembersAtOnce uint32 `protobuf:"varint,8,opt,name=members_at_once,json=membersAtOnce,proto3" json:"members_at_once,omitempty"`
-	// BeforeLeaving is a command that is run on a machine before it is rebooted, replaced or removed, without a shell. The
-	// machine has left the pool's aliases and SRV records by then.
+	// A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's
+	// aliases and SRV records. Runs without a shell.
 	BeforeLeaving []string `protobuf:"bytes,9,rep,name=before_leaving,json=beforeLeaving,proto3" json:"before_leaving,omitempty"`
-	// LeaveWithin bounds the command of before_leaving, and the workflows that run before a machine is removed or replaced; the machine
-	// goes afterwards in any case. Default: 300s.
+	// The time limit for beforeLeaving and for workflows that run before a machine is removed or replaced. When it expires, the
+	// operation proceeds anyway. Default: 300s.
 	LeaveWithin   *durationpb.Duration `protobuf:"bytes,10,opt,name=leave_within,json=leaveWithin,proto3" json:"leave_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -157,15 +156,16 @@ func (x *RolloutPolicy) GetLeaveWithin() *durationpb.Duration {
 	return nil
 }
 
-// Window is a time of the day.
+// Window is a recurring maintenance window.
 type Window struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Days are the days on which the window begins, as mon. Default: every day.
+	// The weekdays on which the window opens, from mon to sun. Default: every day.
 	Days []string `protobuf:"bytes,1,rep,name=days,proto3" json:"days,omitempty"`
-	// From and To are times of the day, as 22:00. A window whose end is not after its beginning ends on the next day.
+	// The time at which the window opens, for example 22:00.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	To   string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	// Timezone of the times, as Europe/Berlin. Default: UTC.
+	// The time at which the window closes. If it is not later than the opening time, the window closes on the next day.
+	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	// The time zone of both times, for example Europe/Berlin. Default: UTC.
 	Timezone      string `protobuf:"bytes,4,opt,name=timezone,proto3" json:"timezone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -229,28 +229,29 @@ func (x *Window) GetTimezone() string {
 	return ""
 }
 
-// Check is a question that a healthy machine, or a healthy pool, answers. It is proven as check.NAME like every assumption, and
-// asked anew before and after each machine that a change interrupts. One of command, tcp, http and dns is required.
+// Check is a health check for a machine or a whole pool. It appears as the proof check.NAME, and it also runs before and after a
+// rollout interrupts each machine. Set exactly one of command, tcp, http and dns.
 type Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Command is run on the machine without a shell, and holds if it ends with 0.
+	// The name shown in proofs and in rollout status.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// A command that must exit with 0. Runs on the machine as root, without a shell.
 	Command []string `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
-	// Tcp is a port that accepts connections at the machine's address.
+	// A TCP port that must accept connections on the machine's address.
 	Tcp uint32 `protobuf:"varint,3,opt,name=tcp,proto3" json:"tcp,omitempty"`
-	// Http is an address that the machine gets an answer from with a status below 400, as http://localhost:8080/health. No proxy
-	// is asked and no redirection followed.
+	// A URL that must return a status below 400, for example http://localhost:8080/health. The machine requests it without a proxy
+	// and does not follow redirects.
 	Http string `protobuf:"bytes,4,opt,name=http,proto3" json:"http,omitempty"`
-	// Dns is a name that the machine's resolver has an address for.
+	// A name that must resolve to an address on the machine.
 	Dns string `protobuf:"bytes,5,opt,name=dns,proto3" json:"dns,omitempty"`
-	// Expect is text that the answer must have in it: what the command prints, the body, or an address.
+	// Text that the command's output, the response body or a resolved address must contain.
 	Expect string `protobuf:"bytes,6,opt,name=expect,proto3" json:"expect,omitempty"`
-	// On says on how many machines of the pool the check must hold: all, any (at least one) or one (exactly one, as being the
-	// leader). Default: all.
+	// On how many of the pool's machines the check must pass: all, any (at least one) or one (exactly one, as for a leader check).
+	// Default: all.
 	On string `protobuf:"bytes,7,opt,name=on,proto3" json:"on,omitempty"`
-	// Timeout of one attempt. Default: 10s.
+	// The time limit for one attempt. Default: 10s.
 	Timeout *durationpb.Duration `protobuf:"bytes,8,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// Retries are further attempts, one second apart, before a check counts as failed. Default: 0.
+	// How many times to retry, one second apart, before the check fails. Default: 0.
 	Retries       uint32 `protobuf:"varint,9,opt,name=retries,proto3" json:"retries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -21,15 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Secret is a value that manifests refer to by name. It is kept encrypted, and never shown again.
+// Secret is a value that manifests refer to by name. It is stored encrypted, and the API never returns it.
 type Secret struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// Revision counts the values, from 1. What machines are told is name and revision.
+	// Starts at 1 and increases with each new value. A machine's desired state contains only the name and revision.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Ciphertext of the value under the cluster's data key. Never leaves the servers.
+	// The value, encrypted with the cluster's data key. Never leaves the servers.
 	Ciphertext []byte `protobuf:"bytes,3,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
-	// KeyVersion is that of the data key.
+	// The version of the data key that encrypted the value.
 	KeyVersion    uint64 `protobuf:"varint,4,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,11 +27,11 @@ const (
 
 type PlanMachinesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Objects as a manifest has them. None asks about the present state.
+	// The objects of a manifest. If empty, the current desired state is used.
 	Objects []*Object `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	// Pool limits the answer to one pool. Default: the pools of objects, or all.
+	// Restricts the result to one pool. Default: the pools among the objects, or all pools if there are no objects.
 	Pool string `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Timeout bounds the wait for each machine. Default: 30s.
+	// How long to wait for each machine. Default: 30s.
 	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -91,7 +91,7 @@ func (x *PlanMachinesRequest) GetTimeout() *durationpb.Duration {
 type PlanMachinesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Machines []*MachinePlan         `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Version at which the plan was made.
+	// The state version that the plan is based on.
 	Version       *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -144,13 +144,13 @@ func (x *PlanMachinesResponse) GetVersion() *Version {
 // MachinePlan is what would change on one machine.
 type MachinePlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Machine is the slot.
+	// The machine's slot name.
 	Machine   string          `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	Id        string          `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Resources []*ResourcePlan `protobuf:"bytes,3,rep,name=resources,proto3" json:"resources,omitempty"`
-	// Checked is how many resources were compared.
+	// The number of resources compared.
 	Checked uint32 `protobuf:"varint,4,opt,name=checked,proto3" json:"checked,omitempty"`
-	// Error says why the machine could not be asked; empty if it could.
+	// Why the machine could not be queried. Empty on success.
 	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -223,13 +223,13 @@ func (x *MachinePlan) GetError() string {
 
 type ResourcePlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Resource is kind/name, as file//etc/motd.
+	// The resource as KIND/NAME, for example file//etc/motd.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Diff is at most 4 KiB, secrets redacted.
+	// At most 4 KiB, with secrets redacted.
 	Diff string `protobuf:"bytes,2,opt,name=diff,proto3" json:"diff,omitempty"`
-	// Error says why it could not be checked.
+	// Why the resource could not be checked.
 	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// Interrupts says what of the machine's service the change would interrupt, as "restart zookeeper.service".
+	// The disruption that the change would cause, for example "restart zookeeper.service".
 	Interrupts    string `protobuf:"bytes,4,opt,name=interrupts,proto3" json:"interrupts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -340,7 +340,7 @@ func (x *PlanRequest) GetObjects() []*Object {
 type PlanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Version at which the plan was made.
+	// The state version that the plan is based on.
 	Version       *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -390,28 +390,27 @@ func (x *PlanResponse) GetVersion() *Version {
 	return nil
 }
 
-// Change is what would happen, or happened, to one object.
+// Change describes a planned or applied change to one object.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Action is create, update, delete, none; for machines also replace.
+	// One of create, update, delete or none; for machines, also replace.
 	Action string         `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
 	Kind   string         `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name   string         `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Fields []*FieldChange `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
-	// Machines says what follows for the pool's machines, one line each, as "create web-1".
+	// The effects on the pool's machines, one per line, for example "create web-1".
 	Machines []string `protobuf:"bytes,5,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Warning is what a person should know before saying yes.
+	// Warnings to review before confirming.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Provider says what the provider would give: image, type, price class, subnet and changes of its firewall groups, one
-	// line each.
+	// What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.
 	Provider []string `protobuf:"bytes,7,rep,name=provider,proto3" json:"provider,omitempty"`
-	// Errors say why the provider cannot do it. Apply refuses then.
+	// Why the provider cannot carry out the change. Apply fails if there are any errors.
 	Errors []string `protobuf:"bytes,8,rep,name=errors,proto3" json:"errors,omitempty"`
-	// Losses say what is taken away, as machines, disks, accounts and names, and what is opened to others, one line each. People
-	// see them first.
+	// What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show these
+	// first.
 	Losses []string `protobuf:"bytes,9,rep,name=losses,proto3" json:"losses,omitempty"`
-	// Interrupts says what of the service of a pool's machines the change interrupts, on how many and how many at a time, one line
-	// each, as the machines themselves say; or why that is not known.
+	// The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a
+	// time; or why no prediction is available.
 	Interrupts    []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -517,7 +516,7 @@ func (x *Change) GetInterrupts() []string {
 	return nil
 }
 
-// FieldChange is one field of the specification, by its path in the manifest.
+// FieldChange is a change to one spec field, identified by its path in the manifest.
 type FieldChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -581,7 +580,7 @@ func (x *FieldChange) GetAfter() string {
 type ApplyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Objects []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	// RequestId makes a repeated request harmless. Default: one is made.
+	// An idempotency key: a repeated request with the same ID has no further effect. Default: generated.
 	RequestId     string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -686,13 +685,14 @@ func (x *ApplyResponse) GetVersion() *Version {
 type ListReachRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
-	// From limits the answer to one source: a pool, a machine, network (other hosts of the pool's network), vpn, outside, or an address.
+	// Restricts the result to one source: a pool, a machine, network (other hosts in the pool's network), vpn, outside or an
+	// address.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// To limits the answer to one pool.
+	// Restricts the result to one destination pool.
 	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	// Port asks about one port, also where it is shut.
+	// Restricts the result to one port, which is reported even if it is closed.
 	Port uint32 `protobuf:"varint,4,opt,name=port,proto3" json:"port,omitempty"`
-	// Protocol is tcp or udp. Default: both, or tcp with a port.
+	// Either tcp or udp. Default: tcp if a port is given, otherwise both.
 	Protocol      string `protobuf:"bytes,5,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -765,7 +765,7 @@ func (x *ListReachRequest) GetProtocol() string {
 
 type ListReachResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Reaches in order of to, from, protocol and port. Without a port in the question, what is shut is left out.
+	// Sorted by destination, source, protocol and port. Closed ports are omitted unless the request specifies a port.
 	Reaches       []*Reach `protobuf:"bytes,1,rep,name=reaches,proto3" json:"reaches,omitempty"`
 	Version       *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -816,22 +816,22 @@ func (x *ListReachResponse) GetVersion() *Version {
 	return nil
 }
 
-// Reach says whether a source reaches ports of a pool's machines.
+// Reach reports whether a source can connect to a port range on a pool's machines.
 type Reach struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// From is a pool, a machine where rules tell those of a pool apart, network, vpn, outside, or an address or range that a rule names.
+	// A pool, a machine (if rules treat it differently from its pool), network, vpn, outside, or an address or range from a rule.
 	From string `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// To is a pool.
+	// The destination pool.
 	To       string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
 	Protocol string `protobuf:"bytes,3,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// First and last port.
+	// The first port of the inclusive range.
 	First uint32 `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`
 	Last  uint32 `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
-	// Open says that connections pass the cloud and the machine.
+	// True if both the cloud firewall and the host firewall allow the connection.
 	Open bool `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`
-	// Rule is the one of the machine's firewall that decides. Empty: none allows it.
+	// The host firewall rule that matches. Empty if no rule allows the connection.
 	Rule string `protobuf:"bytes,7,opt,name=rule,proto3" json:"rule,omitempty"`
-	// Cloud is open, shut, or empty where no cloud filters in front of the machines, or does not see the packets.
+	// The cloud firewall's verdict, open or shut. Empty if there is no cloud firewall or it does not see this traffic.
 	Cloud         string `protobuf:"bytes,8,opt,name=cloud,proto3" json:"cloud,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -926,9 +926,9 @@ func (x *Reach) GetCloud() string {
 type ListPoolsRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
-	// Index makes the call wait until the pools changed after this log index, or for wait.
+	// If set, the call blocks until a pool changes after this log index or the wait expires.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Wait bounds a long poll. Default and most: 60s.
+	// How long to block. Default and maximum: 60s.
 	Wait          *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1217,7 +1217,7 @@ func (x *ScalePoolRequest) GetRequestId() string {
 	return ""
 }
 
-// WriteResponse says at which version a write was committed.
+// WriteResponse reports the version at which a write was committed.
 type WriteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -1317,7 +1317,7 @@ func (x *ListProofsRequest) GetConsistency() Consistency {
 type VerifyPoolRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Timeout bounds the wait. Default: 60s.
+	// How long to wait for results. Default: 60s.
 	Timeout       *durationpb.Duration `protobuf:"bytes,2,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1575,35 +1575,36 @@ func (x *GetRolloutRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
-// RolloutStatus says how far the present generation of a pool has come, and why it does not go on where it does not.
+// RolloutStatus reports the progress of a pool's current generation and anything that blocks it.
 type RolloutStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Generation is the present one, committed at since by caller.
+	// The current generation. The next two fields record when it was committed and by whom.
 	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	Since      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	Caller     *Caller                `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
-	// Settled is the newest generation that every machine is to have. While it is older than generation, that one is on trial.
+	// The latest generation released to the whole pool. It is older than the current generation during the early waves.
 	Settled uint64 `protobuf:"varint,5,opt,name=settled,proto3" json:"settled,omitempty"`
-	// Proven is the newest generation that was true on all machines.
+	// The latest generation that was proven on all machines.
 	Proven uint64 `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
-	// State is done, progressing, waiting (for what reason says), paused or halted.
+	// One of done, progressing, waiting, paused or halted.
 	State string `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"`
-	// Reason is one sentence: what is being done, what it waits for, or why it ended.
+	// One sentence that explains the state.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Next says what happens next by itself.
+	// What will happen next without intervention.
 	Next string `protobuf:"bytes,9,opt,name=next,proto3" json:"next,omitempty"`
-	// Remedies are commands that change how it goes on.
+	// Commands that an operator can run to intervene.
 	Remedies []*Remedy `protobuf:"bytes,10,rep,name=remedies,proto3" json:"remedies,omitempty"`
-	// Size is how many machines the pool is to have; on done of them the present generation is proven.
+	// The desired number of machines.
 	Size uint32 `protobuf:"varint,11,opt,name=size,proto3" json:"size,omitempty"`
+	// The number of machines on which the current generation is proven.
 	Done uint32 `protobuf:"varint,12,opt,name=done,proto3" json:"done,omitempty"`
-	// Machines in the order of their slots.
+	// Sorted by slot.
 	Machines []*RolloutMachine `protobuf:"bytes,13,rep,name=machines,proto3" json:"machines,omitempty"`
 	Version  *Version          `protobuf:"bytes,14,opt,name=version,proto3" json:"version,omitempty"`
-	// StateSince is since when it is paused, halted or waiting, where that is known.
+	// When the rollout was paused, halted or started waiting, if known.
 	StateSince *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=state_since,json=stateSince,proto3" json:"state_since,omitempty"`
-	// Asks says that it waits for a person's yes: ResumeRollout is one.
+	// True if the rollout is waiting for approval through ResumeRollout.
 	Asks          bool `protobuf:"varint,16,opt,name=asks,proto3" json:"asks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1751,11 +1752,11 @@ func (x *RolloutStatus) GetAsks() bool {
 	return false
 }
 
-// Remedy is a command that a person can type.
+// Remedy is a suggested CLI command.
 type Remedy struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Command string                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
-	// Effect says what it does.
+	// What the command does.
 	Effect        string `protobuf:"bytes,2,opt,name=effect,proto3" json:"effect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1805,19 +1806,20 @@ func (x *Remedy) GetEffect() string {
 	return ""
 }
 
-// RolloutMachine is what a machine has of its pool's generations.
+// RolloutMachine is one machine's progress in a rollout.
 type RolloutMachine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Machine is the slot.
+	// The machine's slot name.
 	Machine string `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	Id      string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Wanted is the generation that it is to have now, proven the newest that was true on it.
+	// The generation that the machine should run now.
 	Wanted uint64 `protobuf:"varint,3,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	// The latest generation proven on the machine.
 	Proven uint64 `protobuf:"varint,4,opt,name=proven,proto3" json:"proven,omitempty"`
-	// State is proven (it has the present generation), turn (it may interrupt what it serves), waiting (for a turn), changing,
-	// held (it keeps an earlier generation for now) or failing.
+	// One of proven (on the current generation), turn (allowed to interrupt its services), waiting (for a turn), changing, held (on
+	// an earlier generation) or failing.
 	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
-	// Reason says what it does, waits for or fails at; since when, and until when it may take.
+	// What the machine is doing or waiting for, or why it is failing.
 	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	Deadline      *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=deadline,proto3" json:"deadline,omitempty"`
@@ -1913,7 +1915,7 @@ func (x *RolloutMachine) GetDeadline() *timestamppb.Timestamp {
 
 type PauseRolloutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pool is empty for all pools.
+	// If empty, all pools are paused.
 	Pool          string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1974,12 +1976,12 @@ func (x *PauseRolloutRequest) GetRequestId() string {
 
 type ResumeRolloutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pool is empty for all pools: it ends a pause of all, and none of one pool.
+	// If empty, the cluster-wide pause ends. Pools that were paused individually stay paused.
 	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Generation, where set, must be the present one.
+	// If set, the request fails unless this is the current generation.
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// AtOnce has all machines take the present generation now and together, whatever that interrupts. Machines that must be replaced
-	// still go one after the other.
+	// Apply the current generation to all machines immediately, even if that causes an outage. Replacements still wait for their
+	// turns.
 	AtOnce        bool   `protobuf:"varint,3,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2106,9 +2108,9 @@ func (x *AbortRolloutRequest) GetRequestId() string {
 
 type SteerRolloutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Changed is false where all was as asked already.
+	// False if the request had no effect because it was already satisfied.
 	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
-	// Message is one sentence about what is so now.
+	// One sentence that describes the resulting state.
 	Message       string   `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Version       *Version `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2169,11 +2171,11 @@ func (x *SteerRolloutResponse) GetVersion() *Version {
 type UndoRolloutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// To is the generation whose specification is wanted. Default: the newest before the present one that was proven on all machines.
+	// The generation to restore. Default: the latest earlier generation that was proven on all machines.
 	To uint64 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
-	// DryRun says what would change and changes nothing.
+	// Report the changes without making them.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Generation, where set, must be the present one.
+	// If set, the request fails unless this is the current generation.
 	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	RequestId     string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2247,10 +2249,10 @@ func (x *UndoRolloutRequest) GetRequestId() string {
 
 type UndoRolloutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// To is the generation whose specification it is.
+	// The generation whose spec is restored.
 	To     uint64  `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
 	Change *Change `protobuf:"bytes,2,opt,name=change,proto3" json:"change,omitempty"`
-	// Generation is the present one: with a dry run the one that would be undone, else the new one.
+	// The new generation or, in a dry run, the generation that would be undone.
 	Generation    uint64   `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	Version       *Version `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2425,13 +2427,13 @@ type RevisionInfo struct {
 	Generation uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	At         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	Caller     *Caller                `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
-	// Changes name the fields of the specification that differ from the generation before, as files; none is kept of the first.
+	// The spec fields that differ from the previous generation, for example files. Empty for the oldest stored generation.
 	Changes []string `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
-	// As is the newest earlier generation with the same specification but for the size, as after an undo.
+	// The latest earlier generation with the same spec apart from size, as happens after an undo.
 	As uint64 `protobuf:"varint,5,opt,name=as,proto3" json:"as,omitempty"`
-	// Proven says that it was true on all of the pool's machines.
+	// True if the generation was proven on all of the pool's machines.
 	Proven bool `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
-	// Machines that are to have it now.
+	// The number of machines that should currently run this generation.
 	Machines      uint32 `protobuf:"varint,7,opt,name=machines,proto3" json:"machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2519,9 +2521,9 @@ func (x *RevisionInfo) GetMachines() uint32 {
 type DiffRevisionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// From is a generation. Default: the one before to.
+	// The generation to compare from. Default: the one before the generation to compare to.
 	From uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
-	// To is a generation. Default: the present one.
+	// The generation to compare to. Default: the current one.
 	To            uint64      `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
 	Consistency   Consistency `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2656,9 +2658,9 @@ func (x *DiffRevisionsResponse) GetVersion() *Version {
 
 type UpgradeAgentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Selector is a machine (id, slot or FQDN), a pool as pool/NAME, or all.
+	// A machine (by ID, slot or FQDN), pool/NAME or all.
 	Selector string `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
-	// Timeout for each machine to come back. Default: 180s.
+	// How long to wait for each agent to reconnect. Default: 180s.
 	Timeout       *durationpb.Duration `protobuf:"bytes,2,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2710,11 +2712,11 @@ func (x *UpgradeAgentsRequest) GetTimeout() *durationpb.Duration {
 
 type UpgradeAgentsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Machine is the slot.
+	// The machine's slot name.
 	Machine string `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
-	// Version that the agent has now.
+	// The version that the agent now runs.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	// State is upgraded, current (it had it already) or failed.
+	// One of upgraded, current (no upgrade was needed) or failed.
 	State         string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2843,7 +2845,7 @@ type ReplaceMachineRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Cancel takes the wish back, as long as the other machine is not begun.
+	// Withdraw the request, provided that the replacement has not started.
 	Cancel        bool   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2911,7 +2913,7 @@ func (x *ReplaceMachineRequest) GetRequestId() string {
 type RemoveMachineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// DryRun says what would be lost, and changes nothing.
+	// Report what would be lost without changing anything.
 	DryRun        bool   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2971,9 +2973,9 @@ func (x *RemoveMachineRequest) GetRequestId() string {
 
 type RemoveMachineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Losses are what goes with the machine, a sentence each.
+	// What is lost with the machine, one sentence per item.
 	Losses []string `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
-	// Size is what the pool has from then on. A manifest that gives another one makes it that again.
+	// The pool's new size. Applying a manifest that sets size overrides it.
 	Size          uint32   `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	Message       string   `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	Version       *Version `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
@@ -3041,9 +3043,9 @@ func (x *RemoveMachineResponse) GetVersion() *Version {
 
 type AdoptMachineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is a slot of a pool of the provider static, as db-1, or a machine's id.
+	// A slot in a pool with a static provider, for example db-1, or a machine ID.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Address of the machine in its network. Default: what it has; then it must have one.
+	// The machine's address in its network. Required unless one is already recorded.
 	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3103,7 +3105,7 @@ func (x *AdoptMachineRequest) GetRequestId() string {
 
 type AdoptMachineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Command is one line to run as root on the machine. It holds the machine's one-time token.
+	// A command line to run as root on the machine. It contains the machine's one-time join token.
 	Command       string   `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
 	Machine       *Machine `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3156,12 +3158,12 @@ func (x *AdoptMachineResponse) GetMachine() *Machine {
 
 type ListMachinesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pool selects the machines of one pool; empty selects all.
+	// Restricts the result to one pool. Default: all pools.
 	Pool        string               `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Consistency Consistency          `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
 	Index       uint64               `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	Wait        *durationpb.Duration `protobuf:"bytes,4,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Gone includes machines that are gone (kept for an hour).
+	// Include deleted machines, whose records are kept for an hour.
 	Gone          bool `protobuf:"varint,5,opt,name=gone,proto3" json:"gone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3390,13 +3392,13 @@ func (x *DeleteMachineRequest) GetRequestId() string {
 
 type ExecRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Selector is a machine (id, slot or FQDN), a pool as pool/NAME, or all.
+	// A machine (by ID, slot or FQDN), pool/NAME or all.
 	Selector string `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
-	// Command and its arguments; no shell is involved.
+	// The program and its arguments. Runs without a shell.
 	Command []string `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
-	// Stdin is given to the command, at most 1 MiB.
+	// The command's standard input, at most 1 MiB.
 	Stdin []byte `protobuf:"bytes,3,opt,name=stdin,proto3" json:"stdin,omitempty"`
-	// Timeout kills the command's process group. Default: 60s.
+	// The command's process group is killed after this time. Default: 60s.
 	Timeout       *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3462,7 +3464,7 @@ func (x *ExecRequest) GetTimeout() *durationpb.Duration {
 
 type ExecResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Machine is the slot name of the machine that this came from.
+	// The machine's slot name.
 	Machine string `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	// Types that are valid to be assigned to Event:
 	//
@@ -3568,12 +3570,12 @@ type ExecResponse_Stderr struct {
 }
 
 type ExecResponse_Exit struct {
-	// Exit is the command's exit code; 128+n where signal n ended it.
+	// The exit code, or 128+n if signal n ended the command.
 	Exit int32 `protobuf:"varint,4,opt,name=exit,proto3,oneof"`
 }
 
 type ExecResponse_Error struct {
-	// Error says why the command could not run or was cut off.
+	// Why the command could not start or was cut off.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3,oneof"`
 }
 
@@ -3676,7 +3678,7 @@ func (x *GetConsoleResponse) GetConsole() string {
 type ListZoneKeysRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
-	// Origin selects one zone by its domain or reverse name; empty selects all.
+	// Restricts the result to one forward or reverse zone, by domain. Default: all zones.
 	Origin        string `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3778,17 +3780,18 @@ func (x *ListZoneKeysResponse) GetVersion() *Version {
 	return nil
 }
 
-// ZoneKeyInfo is a key as the parent zone and resolvers need it.
+// ZoneKeyInfo is the public information about a DNSSEC key.
 type ZoneKeyInfo struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Origin string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
 	Tag    uint32                 `protobuf:"varint,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	State  string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// Ds and Dnskey are the records in presentation form.
-	Ds     string `protobuf:"bytes,5,opt,name=ds,proto3" json:"ds,omitempty"`
+	// The DS record in presentation format.
+	Ds string `protobuf:"bytes,5,opt,name=ds,proto3" json:"ds,omitempty"`
+	// The DNSKEY record in presentation format.
 	Dnskey string `protobuf:"bytes,6,opt,name=dnskey,proto3" json:"dnskey,omitempty"`
-	// Next says what happens next, and when or by whom.
+	// The next step for this key, and when it happens or who must take it.
 	Next          string `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4085,7 +4088,7 @@ type LoseProviderRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// DryRun says what would be lost and changes nothing.
+	// Report what would be lost without changing anything.
 	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4144,9 +4147,9 @@ func (x *LoseProviderRequest) GetDryRun() bool {
 
 type LoseProviderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Machines are the slots whose machines are lost.
+	// The slot names of the lost machines.
 	Machines []string `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Reason says why the provider cannot be reached.
+	// Why the provider is unreachable.
 	Reason        string   `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Version       *Version `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4204,20 +4207,20 @@ func (x *LoseProviderResponse) GetVersion() *Version {
 	return nil
 }
 
-// AuditEntry is one line of the ledger: an instance, a record, or both.
+// AuditEntry pairs a provider's instance with a machine record. Either may be missing.
 type AuditEntry struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Machine    string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	Slot       string                 `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	ProviderId string                 `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
-	// State as the provider says: starting, running, stopped, gone; empty where it has no such instance. Of a disk that is kept:
-	// which one, and its size.
+	// The provider's state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number and
+	// size.
 	State   string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	// Phase of the record; unset where there is none.
+	// The recorded phase. Unset if there is no record.
 	Phase Phase `protobuf:"varint,6,opt,name=phase,proto3,enum=provisionr.v1.Phase" json:"phase,omitempty"`
-	// Verdict is matched, orphan (no record explains it), missing (the record's machine is not there), expected (it is
-	// about to come or has just gone) or kept (a disk that outlives its machines).
+	// One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch
+	// during launch or deletion) or kept (a kept disk).
 	Verdict       string `protobuf:"bytes,7,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4565,7 +4568,7 @@ func (x *DeleteInfraRequest) GetRequestId() string {
 type ListRecordsRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
-	// Zone selects one zone by its domain; empty selects all, reverse zones included.
+	// Restricts the result to one zone, by domain. Default: all zones, including reverse zones.
 	Zone          string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4946,7 +4949,7 @@ func (x *GetVpnPeerConfigRequest) GetName() string {
 
 type GetVpnPeerConfigResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Config with the line "PrivateKey = " left empty.
+	// The configuration file, with an empty "PrivateKey = " line to fill in.
 	Config        string `protobuf:"bytes,1,opt,name=config,proto3" json:"config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5085,12 +5088,12 @@ func (x *ListSecretsResponse) GetVersion() *Version {
 	return nil
 }
 
-// SecretInfo is what may be known of a secret.
+// SecretInfo describes a secret without revealing its value.
 type SecretInfo struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Pools that refer to it.
+	// The pools that use the secret.
 	Pools         []string `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6039,11 +6042,11 @@ func (x *SteerWorkflowRunRequest) GetReason() string {
 type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Machine is an id or slot name.
+	// A machine ID or slot name.
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
-	// After is a log index: only newer events are answered.
+	// Return only events after this log index.
 	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
-	// Limit answers the newest of them. Default 100, at most 10000.
+	// Return at most this many of the latest events. Default: 100. Maximum: 10000.
 	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6161,7 +6164,7 @@ func (x *ListEventsResponse) GetVersion() *Version {
 
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Kinds are pools, machines, slots, events, members; empty selects pools and machines.
+	// Any of pools, machines, slots, events and members. Default: pools and machines.
 	Kinds         []string `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	Pool          string   `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6303,22 +6306,22 @@ type isWatchResponse_Delta interface {
 }
 
 type WatchResponse_Put struct {
-	// Put is an object that is new or changed.
+	// An object that was created or updated.
 	Put *Object `protobuf:"bytes,1,opt,name=put,proto3,oneof"`
 }
 
 type WatchResponse_Removed struct {
-	// Removed names an object that is no more.
+	// An object that was deleted.
 	Removed *Removed `protobuf:"bytes,2,opt,name=removed,proto3,oneof"`
 }
 
 type WatchResponse_Bookmark struct {
-	// Bookmark says that all until this version has been streamed.
+	// All changes up to this version have been sent.
 	Bookmark *Version `protobuf:"bytes,3,opt,name=bookmark,proto3,oneof"`
 }
 
 type WatchResponse_Relist struct {
-	// Relist says that changes were lost (restore or compaction): forget everything and watch anew.
+	// Changes were missed because of a restore or compaction. Discard cached objects and start a new watch.
 	Relist bool `protobuf:"varint,4,opt,name=relist,proto3,oneof"`
 }
 
@@ -6432,11 +6435,11 @@ type GetClusterResponse struct {
 	ServerVersion string                 `protobuf:"bytes,2,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
 	Leader        string                 `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
 	Version       *Version               `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	// Caller is who the server takes the caller for.
+	// The authenticated identity of the caller.
 	Caller *Caller `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
-	// Servers are the API addresses of all members.
+	// The API addresses of all members.
 	Servers []string `protobuf:"bytes,6,rep,name=servers,proto3" json:"servers,omitempty"`
-	// Authorities are the signing keys that are trusted.
+	// The trusted certificate authorities.
 	Authorities   []*AuthorityStatus `protobuf:"bytes,7,rep,name=authorities,proto3" json:"authorities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6521,20 +6524,20 @@ func (x *GetClusterResponse) GetAuthorities() []*AuthorityStatus {
 	return nil
 }
 
-// AuthorityStatus is a signing key of the cluster.
+// AuthorityStatus describes one of the cluster's certificate authorities.
 type AuthorityStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id is the hexadecimal SHA-256 of the public key.
+	// The hex SHA-256 of the public key.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Purpose is tls or ssh.
+	// Either tls or ssh.
 	Purpose string `protobuf:"bytes,2,opt,name=purpose,proto3" json:"purpose,omitempty"`
-	// Signs says that new certificates are its.
+	// True if this authority signs new certificates.
 	Signs bool `protobuf:"varint,3,opt,name=signs,proto3" json:"signs,omitempty"`
-	// Until is when the trust in it ends because another has followed.
+	// When this authority stops being trusted after a rotation.
 	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
-	// Expires is when it ends by itself; those of SSH do not.
+	// When the CA certificate expires. SSH authorities do not expire.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
-	// Certificate in PEM, by which clients know the servers; empty for SSH.
+	// The PEM certificate that clients use to verify servers. Empty for SSH.
 	Certificate   string `protobuf:"bytes,6,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6614,7 +6617,7 @@ func (x *AuthorityStatus) GetCertificate() string {
 
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// To is the name of a member with a vote; empty for the one that has caught up best.
+	// The name of a voting member. Default: the most up-to-date one.
 	To            string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6659,7 +6662,7 @@ func (x *TransferLeadershipRequest) GetTo() string {
 
 type TransferLeadershipResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leader is who leads now.
+	// The name of the new leader.
 	Leader        string `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6704,9 +6707,9 @@ func (x *TransferLeadershipResponse) GetLeader() string {
 
 type RotateAuthorityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Purpose is tls, or ssh for the keys that certify ssh logins and hosts. Default: tls.
+	// Either tls, or ssh for the authority that signs SSH user and host certificates. Default: tls.
 	Purpose string `protobuf:"bytes,1,opt,name=purpose,proto3" json:"purpose,omitempty"`
-	// Keep is how long the keys before are trusted still. Default: 30 days, the longest that an agent may be away.
+	// How long previous keys stay trusted. Default: 30 days, the longest that an agent may be offline.
 	Keep          *durationpb.Duration `protobuf:"bytes,2,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6758,7 +6761,7 @@ func (x *RotateAuthorityRequest) GetKeep() *durationpb.Duration {
 
 type RotateAuthorityResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Until is when the trust in the keys before ends.
+	// When the previous keys stop being trusted.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6972,7 +6975,7 @@ func (x *CreateJoinTokenResponse) GetExpires() *timestamppb.Timestamp {
 type RemoveMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Abandon gives up the machines of providers that only this member can reach. Without it a member that has such is not
+	// Declare lost the machines of providers that only this member can reach. Without it, a member with such machines cannot be
 	// removed.
 	Abandon       bool `protobuf:"varint,2,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7105,7 +7108,7 @@ func (x *SnapshotChunk) GetData() []byte {
 
 type RevokeCertificateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Serial number in hexadecimal, as events and the audit log show it.
+	// The serial number in hexadecimal, as shown in events and the audit log.
 	Serial        string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7150,9 +7153,9 @@ func (x *RevokeCertificateRequest) GetSerial() string {
 
 type SignSshKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PublicKey in the form of authorized_keys(5).
+	// The public key in authorized_keys(5) format.
 	PublicKey string `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
-	// Ttl of the certificate. Default 1h, at most 24h.
+	// The certificate's lifetime. Default: 1h. Maximum: 24h.
 	Ttl           *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7204,7 +7207,7 @@ func (x *SignSshKeyRequest) GetTtl() *durationpb.Duration {
 
 type SignSshKeyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Certificate in the form of a file named ...-cert.pub.
+	// The certificate in OpenSSH -cert.pub format.
 	Certificate   string                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	Principals    []string               `protobuf:"bytes,2,rep,name=principals,proto3" json:"principals,omitempty"`
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires,proto3" json:"expires,omitempty"`
@@ -7302,7 +7305,7 @@ func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
 type GetSshAuthoritiesResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	PublicKeys []string               `protobuf:"bytes,1,rep,name=public_keys,json=publicKeys,proto3" json:"public_keys,omitempty"`
-	// Domains of the machines that have certificates.
+	// The domains of the machines that have host certificates.
 	Domains       []string `protobuf:"bytes,2,rep,name=domains,proto3" json:"domains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7479,9 +7482,9 @@ func (x *DeleteUserRequest) GetName() string {
 type IssueCertificateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	User  string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	// Csr is a PKCS #10 certificate signing request in DER; its names are ignored.
+	// A PKCS #10 certificate signing request in DER. The names in it are ignored.
 	Csr []byte `protobuf:"bytes,2,opt,name=csr,proto3" json:"csr,omitempty"`
-	// Ttl of the certificate. Default 90 days, at most 365 days.
+	// The lifetime. Default: 90 days. Maximum: 365 days.
 	Ttl           *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7540,7 +7543,7 @@ func (x *IssueCertificateRequest) GetTtl() *durationpb.Duration {
 
 type IssueCertificateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Certificate and chain in PEM.
+	// The certificate and its chain, in PEM.
 	Certificate   string `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7665,13 +7668,13 @@ func (x *ListTokensResponse) GetTokens() []*Token {
 
 type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the token. Default: one is made.
+	// The token's name. Default: generated.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// User that the bearer acts as. Default: the caller.
+	// The user that the bearer acts as. Default: the caller.
 	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	// Role is at most the user's. Default: the user's.
+	// Cannot exceed the user's role. Default: the user's role.
 	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// Ttl of the token. Default 90 days, at most 365 days.
+	// The lifetime. Default: 90 days. Maximum: 365 days.
 	Ttl           *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7782,7 +7785,7 @@ func (x *DeleteTokenRequest) GetName() string {
 type CreateTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Token *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// Secret is what the bearer sends: shown once.
+	// The bearer token. It is returned only once.
 	Secret        string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,12 +30,12 @@ const (
 //
 // ManifestService plans and applies manifests.
 type ManifestServiceClient interface {
-	// Plan says what Apply would do with the same objects, and changes nothing.
+	// Plan reports what Apply would do with the same objects, without changing anything.
 	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
-	// Apply creates or changes all of the objects, or none.
+	// Apply creates or updates the objects atomically.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
-	// PlanMachines has the connected machines of the pools compare themselves with what they would be after Apply of the same
-	// objects, or without objects with what they should be now. Nothing is changed.
+	// PlanMachines asks connected machines what they would change if the objects were applied. Without objects, machines compare
+	// themselves with their current desired state. Nothing is changed.
 	PlanMachines(ctx context.Context, in *PlanMachinesRequest, opts ...grpc.CallOption) (*PlanMachinesResponse, error)
 }
 
@@ -83,12 +83,12 @@ func (c *manifestServiceClient) PlanMachines(ctx context.Context, in *PlanMachin
 //
 // ManifestService plans and applies manifests.
 type ManifestServiceServer interface {
-	// Plan says what Apply would do with the same objects, and changes nothing.
+	// Plan reports what Apply would do with the same objects, without changing anything.
 	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
-	// Apply creates or changes all of the objects, or none.
+	// Apply creates or updates the objects atomically.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
-	// PlanMachines has the connected machines of the pools compare themselves with what they would be after Apply of the same
-	// objects, or without objects with what they should be now. Nothing is changed.
+	// PlanMachines asks connected machines what they would change if the objects were applied. Without objects, machines compare
+	// themselves with their current desired state. Nothing is changed.
 	PlanMachines(context.Context, *PlanMachinesRequest) (*PlanMachinesResponse, error)
 	mustEmbedUnimplementedManifestServiceServer()
 }
@@ -226,14 +226,14 @@ const (
 type PoolServiceClient interface {
 	ListPools(ctx context.Context, in *ListPoolsRequest, opts ...grpc.CallOption) (*ListPoolsResponse, error)
 	GetPool(ctx context.Context, in *GetPoolRequest, opts ...grpc.CallOption) (*Pool, error)
-	// DeletePool marks the pool deleted; it is gone when its last machine is.
+	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(ctx context.Context, in *DeletePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	ScalePool(ctx context.Context, in *ScalePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// ListProofs answers the machine × assumption matrix as last reported.
+	// ListProofs returns the last reported result for each machine and assumption.
 	ListProofs(ctx context.Context, in *ListProofsRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
-	// VerifyPool has every connected machine of the pool prove its assumptions anew, waits for the results and answers the matrix.
+	// VerifyPool reruns all proofs on the pool's connected machines and returns the results.
 	VerifyPool(ctx context.Context, in *VerifyPoolRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
-	// ListReach answers who may reach whom on what, as the firewalls of machines and clouds are to have it.
+	// ListReach returns which sources can reach which ports, according to the configured host and cloud firewall rules.
 	ListReach(ctx context.Context, in *ListReachRequest, opts ...grpc.CallOption) (*ListReachResponse, error)
 }
 
@@ -323,14 +323,14 @@ func (c *poolServiceClient) ListReach(ctx context.Context, in *ListReachRequest,
 type PoolServiceServer interface {
 	ListPools(context.Context, *ListPoolsRequest) (*ListPoolsResponse, error)
 	GetPool(context.Context, *GetPoolRequest) (*Pool, error)
-	// DeletePool marks the pool deleted; it is gone when its last machine is.
+	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(context.Context, *DeletePoolRequest) (*WriteResponse, error)
 	ScalePool(context.Context, *ScalePoolRequest) (*WriteResponse, error)
-	// ListProofs answers the machine × assumption matrix as last reported.
+	// ListProofs returns the last reported result for each machine and assumption.
 	ListProofs(context.Context, *ListProofsRequest) (*ListProofsResponse, error)
-	// VerifyPool has every connected machine of the pool prove its assumptions anew, waits for the results and answers the matrix.
+	// VerifyPool reruns all proofs on the pool's connected machines and returns the results.
 	VerifyPool(context.Context, *VerifyPoolRequest) (*ListProofsResponse, error)
-	// ListReach answers who may reach whom on what, as the firewalls of machines and clouds are to have it.
+	// ListReach returns which sources can reach which ports, according to the configured host and cloud firewall rules.
 	ListReach(context.Context, *ListReachRequest) (*ListReachResponse, error)
 	mustEmbedUnimplementedPoolServiceServer()
 }
@@ -565,23 +565,23 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// RolloutService says how far the changes of pools have come and what they wait for, and steers them.
+// RolloutService reports on and controls the rollout of pool changes.
 type RolloutServiceClient interface {
-	// ListRollouts answers for each pool.
+	// ListRollouts returns the rollout status of every pool.
 	ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error)
 	GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*RolloutStatus, error)
-	// PauseRollout keeps working machines from being interrupted until ResumeRollout. Who has a turn finishes it, and what is down
-	// is still mended.
+	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish, and failed machines
+	// are still repaired.
 	PauseRollout(ctx context.Context, in *PauseRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
-	// ResumeRollout ends a pause, tries a halted generation again, or lets one go on that waits for a person's yes.
+	// ResumeRollout ends a pause, retries a halted generation, or approves a generation that is waiting after its first wave.
 	ResumeRollout(ctx context.Context, in *ResumeRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
-	// AbortRollout halts the present generation: machines that do not have it keep what they have.
+	// AbortRollout halts the current generation. Machines that have not received it stay unchanged.
 	AbortRollout(ctx context.Context, in *AbortRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
-	// UndoRollout gives a pool the specification of an earlier generation as a new one, with its present size.
+	// UndoRollout reapplies an earlier spec as a new generation, keeping the pool's current size.
 	UndoRollout(ctx context.Context, in *UndoRolloutRequest, opts ...grpc.CallOption) (*UndoRolloutResponse, error)
-	// ListRevisions answers what a pool was specified as, newest first.
+	// ListRevisions returns a pool's generations, newest first.
 	ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error)
-	// DiffRevisions answers in which fields two generations of a pool differ.
+	// DiffRevisions returns the fields that differ between two generations of a pool.
 	DiffRevisions(ctx context.Context, in *DiffRevisionsRequest, opts ...grpc.CallOption) (*DiffRevisionsResponse, error)
 }
 
@@ -677,23 +677,23 @@ func (c *rolloutServiceClient) DiffRevisions(ctx context.Context, in *DiffRevisi
 // All implementations must embed UnimplementedRolloutServiceServer
 // for forward compatibility.
 //
-// RolloutService says how far the changes of pools have come and what they wait for, and steers them.
+// RolloutService reports on and controls the rollout of pool changes.
 type RolloutServiceServer interface {
-	// ListRollouts answers for each pool.
+	// ListRollouts returns the rollout status of every pool.
 	ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error)
 	GetRollout(context.Context, *GetRolloutRequest) (*RolloutStatus, error)
-	// PauseRollout keeps working machines from being interrupted until ResumeRollout. Who has a turn finishes it, and what is down
-	// is still mended.
+	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish, and failed machines
+	// are still repaired.
 	PauseRollout(context.Context, *PauseRolloutRequest) (*SteerRolloutResponse, error)
-	// ResumeRollout ends a pause, tries a halted generation again, or lets one go on that waits for a person's yes.
+	// ResumeRollout ends a pause, retries a halted generation, or approves a generation that is waiting after its first wave.
 	ResumeRollout(context.Context, *ResumeRolloutRequest) (*SteerRolloutResponse, error)
-	// AbortRollout halts the present generation: machines that do not have it keep what they have.
+	// AbortRollout halts the current generation. Machines that have not received it stay unchanged.
 	AbortRollout(context.Context, *AbortRolloutRequest) (*SteerRolloutResponse, error)
-	// UndoRollout gives a pool the specification of an earlier generation as a new one, with its present size.
+	// UndoRollout reapplies an earlier spec as a new generation, keeping the pool's current size.
 	UndoRollout(context.Context, *UndoRolloutRequest) (*UndoRolloutResponse, error)
-	// ListRevisions answers what a pool was specified as, newest first.
+	// ListRevisions returns a pool's generations, newest first.
 	ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error)
-	// DiffRevisions answers in which fields two generations of a pool differ.
+	// DiffRevisions returns the fields that differ between two generations of a pool.
 	DiffRevisions(context.Context, *DiffRevisionsRequest) (*DiffRevisionsResponse, error)
 	mustEmbedUnimplementedRolloutServiceServer()
 }
@@ -962,20 +962,20 @@ type MachineServiceClient interface {
 	GetMachine(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*Machine, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(ctx context.Context, in *DeleteMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// Exec runs a command on machines through their agents and streams what it prints.
+	// Exec runs a command on machines through their agents and streams its output.
 	Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExecResponse], error)
-	// AdoptMachine answers the command that makes an existing machine join as the machine of a slot.
+	// AdoptMachine returns a shell command that joins an existing machine to a slot.
 	AdoptMachine(ctx context.Context, in *AdoptMachineRequest, opts ...grpc.CallOption) (*AdoptMachineResponse, error)
-	// UpgradeAgents replaces the agents of machines by the one that the servers hold, one machine of a pool after the other. It
-	// stops at the first that does not come back with it: that one is rolled back by itself.
+	// UpgradeAgents installs the servers' agent binary on machines, one machine per pool at a time. It stops at the first agent
+	// that fails to reconnect; that agent rolls back automatically.
 	UpgradeAgents(ctx context.Context, in *UpgradeAgentsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[UpgradeAgentsResponse], error)
-	// RebootMachine has a machine boot again, if the safety of its pool allows it.
+	// RebootMachine reboots a machine if its pool's safety limits allow it.
 	RebootMachine(ctx context.Context, in *RebootMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// ReplaceMachine has another machine take a machine's place, in its turn and within the safety of its pool.
+	// ReplaceMachine schedules a machine for replacement within its pool's safety limits.
 	ReplaceMachine(ctx context.Context, in *ReplaceMachineRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
-	// RemoveMachine makes a pool smaller by one machine, and has that one go as any machine of a pool that shrinks.
+	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(ctx context.Context, in *RemoveMachineRequest, opts ...grpc.CallOption) (*RemoveMachineResponse, error)
-	// GetConsole answers the tail of the machine's console, at most 64 KiB.
+	// GetConsole returns the last 64 KiB of the machine's console output.
 	GetConsole(ctx context.Context, in *GetConsoleRequest, opts ...grpc.CallOption) (*GetConsoleResponse, error)
 }
 
@@ -1116,20 +1116,20 @@ type MachineServiceServer interface {
 	GetMachine(context.Context, *GetMachineRequest) (*Machine, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error)
-	// Exec runs a command on machines through their agents and streams what it prints.
+	// Exec runs a command on machines through their agents and streams its output.
 	Exec(*ExecRequest, grpc.ServerStreamingServer[ExecResponse]) error
-	// AdoptMachine answers the command that makes an existing machine join as the machine of a slot.
+	// AdoptMachine returns a shell command that joins an existing machine to a slot.
 	AdoptMachine(context.Context, *AdoptMachineRequest) (*AdoptMachineResponse, error)
-	// UpgradeAgents replaces the agents of machines by the one that the servers hold, one machine of a pool after the other. It
-	// stops at the first that does not come back with it: that one is rolled back by itself.
+	// UpgradeAgents installs the servers' agent binary on machines, one machine per pool at a time. It stops at the first agent
+	// that fails to reconnect; that agent rolls back automatically.
 	UpgradeAgents(*UpgradeAgentsRequest, grpc.ServerStreamingServer[UpgradeAgentsResponse]) error
-	// RebootMachine has a machine boot again, if the safety of its pool allows it.
+	// RebootMachine reboots a machine if its pool's safety limits allow it.
 	RebootMachine(context.Context, *RebootMachineRequest) (*WriteResponse, error)
-	// ReplaceMachine has another machine take a machine's place, in its turn and within the safety of its pool.
+	// ReplaceMachine schedules a machine for replacement within its pool's safety limits.
 	ReplaceMachine(context.Context, *ReplaceMachineRequest) (*SteerRolloutResponse, error)
-	// RemoveMachine makes a pool smaller by one machine, and has that one go as any machine of a pool that shrinks.
+	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error)
-	// GetConsole answers the tail of the machine's console, at most 64 KiB.
+	// GetConsole returns the last 64 KiB of the machine's console output.
 	GetConsole(context.Context, *GetConsoleRequest) (*GetConsoleResponse, error)
 	mustEmbedUnimplementedMachineServiceServer()
 }
@@ -1435,22 +1435,22 @@ type InfraServiceClient interface {
 	ListZones(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListZonesResponse, error)
 	ListNetworks(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListNetworksResponse, error)
 	ListProviders(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListProvidersResponse, error)
-	// DeleteInfra removes a zone, network or provider that nothing uses any more, or a disk that is kept and that no machine has,
-	// with all that is on it. Kind is zones, networks, providers or disks; the name of a disk is PROVIDER/ID.
+	// DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones,
+	// networks, providers or disks. Disks are named PROVIDER/ID.
 	DeleteInfra(ctx context.Context, in *DeleteInfraRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// AuditProvider compares what a provider has with what the records explain.
+	// AuditProvider compares the instances at a provider with the cluster's records.
 	AuditProvider(ctx context.Context, in *AuditProviderRequest, opts ...grpc.CallOption) (*AuditProviderResponse, error)
-	// LoseProvider ends the records of all machines of a provider that cannot be reached for good, so that their pools replace
-	// them. It is refused while the provider answers.
+	// LoseProvider declares all machines of a permanently unreachable provider lost, so that their pools replace them. It fails
+	// while the provider still responds.
 	LoseProvider(ctx context.Context, in *LoseProviderRequest, opts ...grpc.CallOption) (*LoseProviderResponse, error)
-	// ListRecords answers every DNS record that the servers serve.
+	// ListRecords returns all DNS records that the servers serve.
 	ListRecords(ctx context.Context, in *ListRecordsRequest, opts ...grpc.CallOption) (*ListRecordsResponse, error)
-	// ListZoneKeys answers the DNSSEC keys of all origins, without their private parts.
+	// ListZoneKeys returns the public DNSSEC keys of the zones.
 	ListZoneKeys(ctx context.Context, in *ListZoneKeysRequest, opts ...grpc.CallOption) (*ListZoneKeysResponse, error)
-	// RollZoneKey publishes a new key for an origin, which resolvers learn beside the active one.
+	// RollZoneKey starts a key rollover by publishing a new key alongside the active one.
 	RollZoneKey(ctx context.Context, in *RollZoneKeyRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// ActivateZoneKey has the published key sign, once the parent has its DS record. The one before is retired, and removed when no
-	// resolver remembers its signatures.
+	// ActivateZoneKey starts signing with a published key. Call it once the parent zone has the key's DS record. The previous key
+	// is retired, then removed after its signatures have expired from caches.
 	ActivateZoneKey(ctx context.Context, in *ActivateZoneKeyRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 }
 
@@ -1571,22 +1571,22 @@ type InfraServiceServer interface {
 	ListZones(context.Context, *ListInfraRequest) (*ListZonesResponse, error)
 	ListNetworks(context.Context, *ListInfraRequest) (*ListNetworksResponse, error)
 	ListProviders(context.Context, *ListInfraRequest) (*ListProvidersResponse, error)
-	// DeleteInfra removes a zone, network or provider that nothing uses any more, or a disk that is kept and that no machine has,
-	// with all that is on it. Kind is zones, networks, providers or disks; the name of a disk is PROVIDER/ID.
+	// DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones,
+	// networks, providers or disks. Disks are named PROVIDER/ID.
 	DeleteInfra(context.Context, *DeleteInfraRequest) (*WriteResponse, error)
-	// AuditProvider compares what a provider has with what the records explain.
+	// AuditProvider compares the instances at a provider with the cluster's records.
 	AuditProvider(context.Context, *AuditProviderRequest) (*AuditProviderResponse, error)
-	// LoseProvider ends the records of all machines of a provider that cannot be reached for good, so that their pools replace
-	// them. It is refused while the provider answers.
+	// LoseProvider declares all machines of a permanently unreachable provider lost, so that their pools replace them. It fails
+	// while the provider still responds.
 	LoseProvider(context.Context, *LoseProviderRequest) (*LoseProviderResponse, error)
-	// ListRecords answers every DNS record that the servers serve.
+	// ListRecords returns all DNS records that the servers serve.
 	ListRecords(context.Context, *ListRecordsRequest) (*ListRecordsResponse, error)
-	// ListZoneKeys answers the DNSSEC keys of all origins, without their private parts.
+	// ListZoneKeys returns the public DNSSEC keys of the zones.
 	ListZoneKeys(context.Context, *ListZoneKeysRequest) (*ListZoneKeysResponse, error)
-	// RollZoneKey publishes a new key for an origin, which resolvers learn beside the active one.
+	// RollZoneKey starts a key rollover by publishing a new key alongside the active one.
 	RollZoneKey(context.Context, *RollZoneKeyRequest) (*WriteResponse, error)
-	// ActivateZoneKey has the published key sign, once the parent has its DS record. The one before is retired, and removed when no
-	// resolver remembers its signatures.
+	// ActivateZoneKey starts signing with a published key. Call it once the parent zone has the key's DS record. The previous key
+	// is retired, then removed after its signatures have expired from caches.
 	ActivateZoneKey(context.Context, *ActivateZoneKeyRequest) (*WriteResponse, error)
 	mustEmbedUnimplementedInfraServiceServer()
 }
@@ -1896,9 +1896,9 @@ const (
 type VpnServiceClient interface {
 	ListVpns(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListVpnsResponse, error)
 	ListVpnPeers(ctx context.Context, in *ListVpnPeersRequest, opts ...grpc.CallOption) (*ListVpnPeersResponse, error)
-	// GetVpnPeerConfig answers the peer's file for wg-quick(8), its private key left out.
+	// GetVpnPeerConfig returns the peer's wg-quick(8) configuration, without its private key.
 	GetVpnPeerConfig(ctx context.Context, in *GetVpnPeerConfigRequest, opts ...grpc.CallOption) (*GetVpnPeerConfigResponse, error)
-	// DeleteVpn removes a VPN or a peer that nothing uses any more. Kind is vpns or vpn-peers.
+	// DeleteVpn deletes an unused VPN or a peer. The kind is vpns or vpn-peers.
 	DeleteVpn(ctx context.Context, in *DeleteInfraRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 }
 
@@ -1958,9 +1958,9 @@ func (c *vpnServiceClient) DeleteVpn(ctx context.Context, in *DeleteInfraRequest
 type VpnServiceServer interface {
 	ListVpns(context.Context, *ListInfraRequest) (*ListVpnsResponse, error)
 	ListVpnPeers(context.Context, *ListVpnPeersRequest) (*ListVpnPeersResponse, error)
-	// GetVpnPeerConfig answers the peer's file for wg-quick(8), its private key left out.
+	// GetVpnPeerConfig returns the peer's wg-quick(8) configuration, without its private key.
 	GetVpnPeerConfig(context.Context, *GetVpnPeerConfigRequest) (*GetVpnPeerConfigResponse, error)
-	// DeleteVpn removes a VPN or a peer that nothing uses any more. Kind is vpns or vpn-peers.
+	// DeleteVpn deletes an unused VPN or a peer. The kind is vpns or vpn-peers.
 	DeleteVpn(context.Context, *DeleteInfraRequest) (*WriteResponse, error)
 	mustEmbedUnimplementedVpnServiceServer()
 }
@@ -2115,10 +2115,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SecretService keeps secrets. No method answers a value.
+// SecretService manages secrets. No method returns a secret's value.
 type SecretServiceClient interface {
 	ListSecrets(ctx context.Context, in *ListSecretsRequest, opts ...grpc.CallOption) (*ListSecretsResponse, error)
-	// PutSecret creates or replaces a secret. Machines that use it get the new value at once.
+	// PutSecret creates or updates a secret. The new value is sent immediately to the machines that use it.
 	PutSecret(ctx context.Context, in *PutSecretRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// DeleteSecret removes a secret that no pool refers to.
 	DeleteSecret(ctx context.Context, in *DeleteSecretRequest, opts ...grpc.CallOption) (*WriteResponse, error)
@@ -2166,10 +2166,10 @@ func (c *secretServiceClient) DeleteSecret(ctx context.Context, in *DeleteSecret
 // All implementations must embed UnimplementedSecretServiceServer
 // for forward compatibility.
 //
-// SecretService keeps secrets. No method answers a value.
+// SecretService manages secrets. No method returns a secret's value.
 type SecretServiceServer interface {
 	ListSecrets(context.Context, *ListSecretsRequest) (*ListSecretsResponse, error)
-	// PutSecret creates or replaces a secret. Machines that use it get the new value at once.
+	// PutSecret creates or updates a secret. The new value is sent immediately to the machines that use it.
 	PutSecret(context.Context, *PutSecretRequest) (*WriteResponse, error)
 	// DeleteSecret removes a secret that no pool refers to.
 	DeleteSecret(context.Context, *DeleteSecretRequest) (*WriteResponse, error)
@@ -2690,10 +2690,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// EventService reads the history.
+// EventService reads the event log.
 type EventServiceClient interface {
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
-	// WatchEvents streams events from after the given version on.
+	// WatchEvents streams the events that follow the given log index.
 	WatchEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
 }
 
@@ -2738,10 +2738,10 @@ type EventService_WatchEventsClient = grpc.ServerStreamingClient[Event]
 // All implementations must embed UnimplementedEventServiceServer
 // for forward compatibility.
 //
-// EventService reads the history.
+// EventService reads the event log.
 type EventServiceServer interface {
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
-	// WatchEvents streams events from after the given version on.
+	// WatchEvents streams the events that follow the given log index.
 	WatchEvents(*ListEventsRequest, grpc.ServerStreamingServer[Event]) error
 	mustEmbedUnimplementedEventServiceServer()
 }
@@ -2841,7 +2841,7 @@ const (
 //
 // WatchService streams changes of objects.
 type WatchServiceClient interface {
-	// Watch first streams every object of the kinds, then a bookmark, then each change.
+	// Watch streams all existing objects of the requested kinds, then a bookmark, then each change.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 }
 
@@ -2878,7 +2878,7 @@ type WatchService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 //
 // WatchService streams changes of objects.
 type WatchServiceServer interface {
-	// Watch first streams every object of the kinds, then a bookmark, then each change.
+	// Watch streams all existing objects of the requested kinds, then a bookmark, then each change.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	mustEmbedUnimplementedWatchServiceServer()
 }
@@ -2961,16 +2961,16 @@ const (
 type ClusterServiceClient interface {
 	GetCluster(ctx context.Context, in *GetClusterRequest, opts ...grpc.CallOption) (*GetClusterResponse, error)
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
-	// CreateJoinToken makes a one-time token for `provisionr server --join`, good for an hour.
+	// CreateJoinToken creates a one-time token for `provisionr server --join`, valid for one hour.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
-	// RemoveMember takes a member out of the cluster for good.
+	// RemoveMember permanently removes a server from the cluster.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// TransferLeadership has the leader hand over to another member, as before work on its host.
+	// TransferLeadership moves leadership to another server, for example before host maintenance.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
-	// RotateAuthority makes a new signing key. The one before stays trusted for a while, so that whoever is away then is not locked
-	// out.
+	// RotateAuthority creates a new CA signing key. The previous key stays trusted for a grace period, so that offline agents and
+	// clients are not locked out.
 	RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityResponse, error)
-	// SaveSnapshot streams a snapshot of the whole state, its secrets encrypted.
+	// SaveSnapshot streams a snapshot of the whole state. Secrets in it stay encrypted.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
 	// RestoreSnapshot replaces the whole state and starts a new incarnation.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
@@ -3084,16 +3084,16 @@ type ClusterService_RestoreSnapshotClient = grpc.ClientStreamingClient[SnapshotC
 type ClusterServiceServer interface {
 	GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error)
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
-	// CreateJoinToken makes a one-time token for `provisionr server --join`, good for an hour.
+	// CreateJoinToken creates a one-time token for `provisionr server --join`, valid for one hour.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
-	// RemoveMember takes a member out of the cluster for good.
+	// RemoveMember permanently removes a server from the cluster.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*WriteResponse, error)
-	// TransferLeadership has the leader hand over to another member, as before work on its host.
+	// TransferLeadership moves leadership to another server, for example before host maintenance.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
-	// RotateAuthority makes a new signing key. The one before stays trusted for a while, so that whoever is away then is not locked
-	// out.
+	// RotateAuthority creates a new CA signing key. The previous key stays trusted for a grace period, so that offline agents and
+	// clients are not locked out.
 	RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityResponse, error)
-	// SaveSnapshot streams a snapshot of the whole state, its secrets encrypted.
+	// SaveSnapshot streams a snapshot of the whole state. Secrets in it stay encrypted.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
 	// RestoreSnapshot replaces the whole state and starts a new incarnation.
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
@@ -3347,13 +3347,13 @@ type AccessServiceClient interface {
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// IssueCertificate signs a client certificate for an existing user.
 	IssueCertificate(ctx context.Context, in *IssueCertificateRequest, opts ...grpc.CallOption) (*IssueCertificateResponse, error)
-	// RevokeCertificate refuses a client certificate from now on, and ends what its bearer has open.
+	// RevokeCertificate revokes a client certificate and ends its open calls.
 	RevokeCertificate(ctx context.Context, in *RevokeCertificateRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// SignSshKey certifies a public key of the caller for ssh logins on machines, for a short time. The certificate's principals
-	// are the caller's name and, as role:NAME, the roles that the caller has: accounts of the caller's name take the first,
-	// admin accounts role:admin, the others role:operator.
+	// SignSshKey issues a short-lived SSH user certificate for the caller's public key. Its principals are the caller's name and
+	// role:NAME for each of the caller's roles. An account accepts its own name, plus role:admin if it is an admin account and
+	// role:operator otherwise.
 	SignSshKey(ctx context.Context, in *SignSshKeyRequest, opts ...grpc.CallOption) (*SignSshKeyResponse, error)
-	// GetSshAuthorities answers the public keys that certify hosts: lines for known_hosts after "@cert-authority *.DOMAIN ".
+	// GetSshAuthorities returns the public keys that sign host certificates, for "@cert-authority *.DOMAIN" lines in known_hosts.
 	GetSshAuthorities(ctx context.Context, in *GetSshAuthoritiesRequest, opts ...grpc.CallOption) (*GetSshAuthoritiesResponse, error)
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
@@ -3468,13 +3468,13 @@ type AccessServiceServer interface {
 	DeleteUser(context.Context, *DeleteUserRequest) (*WriteResponse, error)
 	// IssueCertificate signs a client certificate for an existing user.
 	IssueCertificate(context.Context, *IssueCertificateRequest) (*IssueCertificateResponse, error)
-	// RevokeCertificate refuses a client certificate from now on, and ends what its bearer has open.
+	// RevokeCertificate revokes a client certificate and ends its open calls.
 	RevokeCertificate(context.Context, *RevokeCertificateRequest) (*WriteResponse, error)
-	// SignSshKey certifies a public key of the caller for ssh logins on machines, for a short time. The certificate's principals
-	// are the caller's name and, as role:NAME, the roles that the caller has: accounts of the caller's name take the first,
-	// admin accounts role:admin, the others role:operator.
+	// SignSshKey issues a short-lived SSH user certificate for the caller's public key. Its principals are the caller's name and
+	// role:NAME for each of the caller's roles. An account accepts its own name, plus role:admin if it is an admin account and
+	// role:operator otherwise.
 	SignSshKey(context.Context, *SignSshKeyRequest) (*SignSshKeyResponse, error)
-	// GetSshAuthorities answers the public keys that certify hosts: lines for known_hosts after "@cert-authority *.DOMAIN ".
+	// GetSshAuthorities returns the public keys that sign host certificates, for "@cert-authority *.DOMAIN" lines in known_hosts.
 	GetSshAuthorities(context.Context, *GetSshAuthoritiesRequest) (*GetSshAuthoritiesResponse, error)
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)

@@ -22,13 +22,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Vpn is a WireGuard network that pools and the devices of people are attached to.
+// Vpn is a WireGuard network that connects pools and devices such as laptops.
 type Vpn struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ApiVersion    string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Metadata      *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec          *VpnSpec               `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always provisionr/v1.
+	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
+	// Always Vpn.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The VPN's name and labels.
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The VPN's addresses and topology.
+	Spec          *VpnSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -91,19 +95,19 @@ func (x *Vpn) GetSpec() *VpnSpec {
 	return nil
 }
 
-// VpnSpec gives the addresses and the shape of the network.
+// VpnSpec sets a VPN's addresses and topology.
 type VpnSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Cidr is the range that members and peers get their addresses from. It must not overlap with a Network or another Vpn.
+	// The range from which machines and peers get their VPN addresses. Must not overlap a Network or another Vpn.
 	Cidr string `protobuf:"bytes,1,opt,name=cidr,proto3" json:"cidr,omitempty"`
-	// Port is the UDP port that members listen on. Default: 51820.
+	// The UDP port that machines listen on. Default: 51820.
 	Port uint32 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
-	// MeshLimit is the largest number of machines in which each is a peer of every other; beyond it all traffic of machines and
-	// peers that are no relays goes through relays. Without a relay there is no limit. Default: 64.
+	// The largest number of machines that form a full mesh. Above it, machines and peers send all VPN traffic through relays. A VPN
+	// without relays is always a full mesh. Default: 64.
 	MeshLimit uint32 `protobuf:"varint,3,opt,name=mesh_limit,json=meshLimit,proto3" json:"mesh_limit,omitempty"`
-	// Routes are ranges that peers reach through the gateways.
+	// Address ranges that peers reach through the VPN's gateways.
 	Routes []string `protobuf:"bytes,4,rep,name=routes,proto3" json:"routes,omitempty"`
-	// Mtu of the VPN's interfaces. Default: 1420.
+	// The MTU of the WireGuard interfaces. Default: 1420.
 	Mtu           uint32 `protobuf:"varint,5,opt,name=mtu,proto3" json:"mtu,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -174,14 +178,18 @@ func (x *VpnSpec) GetMtu() uint32 {
 	return 0
 }
 
-// VpnPeer is a person's device, or any other end that is no machine of a pool.
+// VpnPeer is a VPN endpoint that does not belong to a pool, such as a laptop.
 type VpnPeer struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	ApiVersion string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
-	Kind       string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Metadata   *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Spec       *VpnPeerSpec           `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
-	// Address within the Vpn, assigned when the peer is made. Output only.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always provisionr/v1.
+	ApiVersion string `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
+	// Always VpnPeer.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The peer's name and labels.
+	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The peer's VPN, key and routes.
+	Spec *VpnPeerSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The peer's VPN address, assigned at creation. Output only.
 	Address       string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -252,14 +260,14 @@ func (x *VpnPeer) GetAddress() string {
 	return ""
 }
 
-// VpnPeerSpec says whose device it is by its key.
+// VpnPeerSpec identifies a device by its public key.
 type VpnPeerSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Vpn that the peer belongs to.
+	// The name of the Vpn to join.
 	Vpn string `protobuf:"bytes,1,opt,name=vpn,proto3" json:"vpn,omitempty"`
-	// PublicKey of the device, base64 of 32 bytes: the private key never leaves it.
+	// The device's WireGuard public key: 32 bytes in base64. The private key stays on the device.
 	PublicKey string `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
-	// Routes are ranges behind the peer.
+	// Address ranges that are reachable through this peer.
 	Routes        []string `protobuf:"bytes,3,rep,name=routes,proto3" json:"routes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

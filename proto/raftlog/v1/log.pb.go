@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: raftlog/v1/log.proto
 
-// Package raftlog.v1 holds what is written to the Raft log and to snapshots.
-// It is append-only for ever: no field or command is ever changed, removed or renumbered.
+// Package raftlog.v1 defines the Raft log and snapshot formats. Stored data must stay readable, so fields and commands may be
+// added but never changed, removed or renumbered.
 
 package raftlogv1
 
@@ -26,7 +26,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Entry is the payload of one Raft log entry: requests that were batched together. Each applies whole or not at all.
+// Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
 type Entry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -71,15 +71,15 @@ func (x *Entry) GetRequests() []*Request {
 	return nil
 }
 
-// Request is one command with all that apply needs to be deterministic.
+// Request is a command plus the inputs needed to apply it deterministically.
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id deduplicates: a request whose id was applied before changes nothing and has the first one's result.
+	// An idempotency key. A repeated request changes nothing and returns the original result.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Time is the proposer's clock. Apply uses no other.
+	// The proposer's clock, which is the only time source during apply.
 	Time   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Caller *v1.Caller             `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
-	// FeatureLevel is the least level that understands the command. A member below it stops.
+	// The feature level that the command requires. A member that does not support it stops.
 	FeatureLevel  uint32   `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	Command       *Command `protobuf:"bytes,5,opt,name=command,proto3" json:"command,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -151,7 +151,7 @@ func (x *Request) GetCommand() *Command {
 	return nil
 }
 
-// Command is one change. Numbers are never used again.
+// Command is one state change. Field numbers are never reused.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -1015,8 +1015,8 @@ func (x *RemoveMember) GetName() string {
 	return ""
 }
 
-// LoseMachines ends the records of all machines that a provider was asked for, without the provider. One that it has all the
-// same is deleted as soon as it is listed again.
+// LoseMachines marks all machines requested from a provider as gone, without the provider's confirmation. If the provider lists
+// one of them later, it is deleted.
 type LoseMachines struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
@@ -1061,8 +1061,8 @@ func (x *LoseMachines) GetProvider() string {
 	return ""
 }
 
-// ApplyObjects creates or changes all objects, or none. Metadata version, where set, must be the present one.
-// The uids are for objects that do not exist yet, one for each object.
+// ApplyObjects creates or updates objects atomically. An object's metadata version, if set, must be current. There is one UID per
+// object, used only if the object is new.
 type ApplyObjects struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Objects       []*v1.Object           `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
@@ -1117,7 +1117,8 @@ func (x *ApplyObjects) GetUids() []string {
 
 type DeleteObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Kind is the lower case plural, as pools. Pools and machines get a tombstone; others vanish.
+	// The lower-case plural kind, for example pools. Pools and machines are marked for deletion; other objects are removed
+	// immediately.
 	Kind          string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1226,9 +1227,9 @@ type CreateMachine struct {
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Pool  string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
 	Index uint32                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// PoolGeneration must be the pool's present one or, from feature level 5 on, one that its machines are to have.
+	// Must be the pool's current generation or, from feature level 5, a generation that its machines should run.
 	PoolGeneration uint64 `protobuf:"varint,4,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
-	// Heir makes the machine the heir of a slot that is held, instead of the holder of a free one.
+	// Create the machine as the replacement for an occupied slot, instead of filling a free slot.
 	Heir          bool `protobuf:"varint,5,opt,name=heir,proto3" json:"heir,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1299,12 +1300,11 @@ func (x *CreateMachine) GetHeir() bool {
 	return false
 }
 
-// HandOver gives a slot from its holder to its heir, with its name and pointers, and has the holder drained: from one
-// version to the next.
+// HandOver atomically moves a slot and its DNS records to the replacement machine, and starts draining the previous holder.
 type HandOver struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Slot  string                 `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
-	// Holder and Heir must be the present ones.
+	// The command fails unless holder and heir match the slot.
 	Holder        string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	Heir          string `protobuf:"bytes,3,opt,name=heir,proto3" json:"heir,omitempty"`
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1370,7 +1370,7 @@ func (x *HandOver) GetReason() string {
 	return ""
 }
 
-// RecordNotice records that the provider will take a machine away; without a notice, that it will not.
+// RecordNotice records a provider's notice for a machine, or clears it if notice is unset.
 type RecordNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1423,7 +1423,7 @@ func (x *RecordNotice) GetNotice() *v1.Notice {
 	return nil
 }
 
-// AdoptMachine gives an address to a machine that a person is about to have joined.
+// AdoptMachine records the address of an existing machine that an operator is adopting.
 type AdoptMachine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1476,13 +1476,13 @@ func (x *AdoptMachine) GetAddress() string {
 	return ""
 }
 
-// ReleaseGeneration gives the pool's present generation to some of its machines, or to all.
+// ReleaseGeneration releases the pool's current generation to some or all of its machines.
 type ReleaseGeneration struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Generation must be the present one.
+	// Must be the current generation.
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Machines are ids; none means all, and those that join.
+	// Machine IDs. If empty, the generation is released to all machines, including future ones.
 	Machines      []string `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1539,7 +1539,7 @@ func (x *ReleaseGeneration) GetMachines() []string {
 	return nil
 }
 
-// BeginTurn lets a machine interrupt what it serves, within its pool's budget.
+// BeginTurn allows a machine to interrupt its services, if its pool's safety limits permit.
 type BeginTurn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1604,7 +1604,7 @@ func (x *BeginTurn) GetDeadline() *timestamppb.Timestamp {
 type EndTurn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Since must be that of the turn.
+	// Must match the start time of the current turn.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1654,26 +1654,27 @@ func (x *EndTurn) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
-// SteerRollout changes how the rollout of a pool goes on. Fields that are not set change nothing.
+// SteerRollout updates the state of a pool's rollout. Unset fields are left unchanged.
 type SteerRollout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pool is empty for a pause of all pools.
+	// Empty to pause or resume all pools.
 	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Generation, where set, must be the present one.
+	// If set, must be the current generation.
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Halted and Paused are reasons; empty ends it.
+	// The reason for halting. An empty string clears the halt.
 	Halted *string `protobuf:"bytes,3,opt,name=halted,proto3,oneof" json:"halted,omitempty"`
+	// The reason for pausing. An empty string clears the pause.
 	Paused *string `protobuf:"bytes,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
-	// Approved lets the present generation go on after its first wave.
+	// Let the current generation continue past its first wave.
 	Approved bool `protobuf:"varint,5,opt,name=approved,proto3" json:"approved,omitempty"`
-	// Members is the next number of machines on the way to the pool's size.
+	// The number of machines for the next step of a resize.
 	Members *uint32 `protobuf:"varint,6,opt,name=members,proto3,oneof" json:"members,omitempty"`
-	// Done says that the generation is proven on all machines.
+	// Mark the generation as proven on all machines.
 	Done bool `protobuf:"varint,7,opt,name=done,proto3" json:"done,omitempty"`
-	// AtOnce has all machines take the present generation now and together, for emergencies: it is settled and not halted, and none
-	// of them waits for a turn until it is proven on it. Machines that must be replaced still go one after the other.
+	// Emergency rollout: release the current generation to all machines, clear any halt, and waive each machine's turn until the
+	// generation is proven on it. Replacements still wait for their turns.
 	AtOnce bool `protobuf:"varint,8,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	// Failed, with a reason in halted, names the slot whose machine fails: proven after all, it lets the rollout go on.
+	// The slot whose failure caused the halt. The rollout resumes if its machine is proven later.
 	Failed        string `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1772,11 +1773,11 @@ func (x *SteerRollout) GetFailed() string {
 	return ""
 }
 
-// ReplaceMachine asks for another machine in the place of one, in its turn.
+// ReplaceMachine schedules a machine for replacement in its turn.
 type ReplaceMachine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Reason, where empty, takes the wish back.
+	// An empty reason cancels the request.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1826,7 +1827,7 @@ func (x *ReplaceMachine) GetReason() string {
 	return ""
 }
 
-// RemoveMachine makes the pool of a machine smaller by that one.
+// RemoveMachine shrinks a pool by removing the given machine.
 type RemoveMachine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2292,7 +2293,7 @@ func (x *BeginLaunch) GetDeadline() *timestamppb.Timestamp {
 	return nil
 }
 
-// SetPhase moves a machine, if it is in one of the phases from.
+// SetPhase changes a machine's phase, provided that its current phase is listed in from.
 type SetPhase struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2300,15 +2301,15 @@ type SetPhase struct {
 	To       v1.Phase               `protobuf:"varint,3,opt,name=to,proto3,enum=provisionr.v1.Phase" json:"to,omitempty"`
 	Reason   string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// ProviderId and Address are set where not empty.
+	// This and the addresses are updated only if not empty.
 	ProviderId  string                 `protobuf:"bytes,6,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
 	Address     string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	Evidence    *v1.BootEvidence       `protobuf:"bytes,8,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	AbsentSince *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"`
 	Address6    string                 `protobuf:"bytes,10,opt,name=address6,proto3" json:"address6,omitempty"`
-	// ProvenGeneration is set where not 0.
+	// Updated only if not 0.
 	ProvenGeneration uint64 `protobuf:"varint,11,opt,name=proven_generation,json=provenGeneration,proto3" json:"proven_generation,omitempty"`
-	// InTurn takes a machine that serves away only if its pool's budget allows that.
+	// Reject the command if taking the machine out of service would exceed its pool's safety limits.
 	InTurn        bool `protobuf:"varint,12,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2606,9 +2607,9 @@ type ReportMachine struct {
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Agent  *v1.AgentStatus        `protobuf:"bytes,2,opt,name=agent,proto3" json:"agent,omitempty"`
 	Proofs []*v1.Proof            `protobuf:"bytes,3,rep,name=proofs,proto3" json:"proofs,omitempty"`
-	// Events are drift and errors to record.
+	// Drift and error events to record.
 	Events []*v1.Event `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
-	// Facts where they changed.
+	// Set only if the facts changed.
 	Facts         *v1.Facts `protobuf:"bytes,5,opt,name=facts,proto3" json:"facts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2723,20 +2724,20 @@ func (x *RecordEvent) GetEvent() *v1.Event {
 	return nil
 }
 
-// Authority is a signing key in a slot.
+// Authority is a certificate authority's signing key and its rotation state.
 type Authority struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id is the hexadecimal SHA-256 of the public key.
+	// The hex SHA-256 of the public key.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// State is prepared, active or retired.
+	// One of prepared, active or retired.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Certificate is self-signed, in DER.
+	// The self-signed certificate, in DER.
 	Certificate []byte `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// SealedKey is the PKCS #8 key, encrypted with the cluster's data key.
+	// The PKCS #8 private key, encrypted with the cluster's data key.
 	SealedKey []byte `protobuf:"bytes,4,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
-	// Purpose is empty for TLS, or ssh: certificate is then the public key in the wire format of SSH (RFC 4253 section 6.6).
+	// Empty for TLS, or ssh. For ssh, certificate holds the public key in SSH wire format (RFC 4253 section 6.6).
 	Purpose string `protobuf:"bytes,5,opt,name=purpose,proto3" json:"purpose,omitempty"`
-	// Until is when the trust in an authority ends that another has followed. The leader retires it then.
+	// When a superseded authority stops being trusted. The leader retires it at that time.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2858,16 +2859,16 @@ func (x *PutAuthority) GetAuthority() *Authority {
 	return nil
 }
 
-// SealedKey is the cluster's data key, wrapped for each member (HPKE, RFC 9180), and what it encrypts.
+// SealedKey holds the cluster's data key, wrapped for each member (HPKE, RFC 9180), and the encrypted join token key.
 type SealedKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version counts the data keys, from 1.
+	// The data key's version, starting at 1.
 	Version uint64            `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Wrapped map[string][]byte `protobuf:"bytes,2,rep,name=wrapped,proto3" json:"wrapped,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// SealedTokenKey is the HMAC key of join tokens, encrypted with the data key.
+	// The HMAC key for join tokens, encrypted with the data key.
 	SealedTokenKey []byte `protobuf:"bytes,3,opt,name=sealed_token_key,json=sealedTokenKey,proto3" json:"sealed_token_key,omitempty"`
-	// Newest and oldest are the versions of the data keys that are wrapped: the newest encrypts, and what is of one before the
-	// oldest cannot be decrypted any more. 0 in rows of feature levels below 3.
+	// The range of wrapped data key versions. The newest encrypts; data encrypted before the oldest can no longer be decrypted.
+	// Both are 0 in records written below feature level 3.
 	Newest        uint64 `protobuf:"varint,4,opt,name=newest,proto3" json:"newest,omitempty"`
 	Oldest        uint64 `protobuf:"varint,5,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2942,9 +2943,9 @@ func (x *SealedKey) GetOldest() uint64 {
 type PutSealedKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   *SealedKey             `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Secrets encrypted anew with the key; those that it would leave behind refuse the command.
+	// Secrets re-encrypted with the new key. The command fails if it would leave any secret unreadable.
 	Secrets []*v1.Secret `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// ZoneKeys encrypted anew with the key, all of them as the secrets.
+	// Zone keys re-encrypted with the new key, under the same rule as secrets.
 	ZoneKeys      []*v1.ZoneKey `protobuf:"bytes,3,rep,name=zone_keys,json=zoneKeys,proto3" json:"zone_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3049,7 +3050,7 @@ func (x *PutZoneKey) GetKey() *v1.ZoneKey {
 // RemoveZoneKey removes a key that is retired, or whose zone is not signed any more.
 type RemoveZoneKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is ORIGIN/TAG.
+	// The key as ORIGIN/TAG.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3092,7 +3093,7 @@ func (x *RemoveZoneKey) GetName() string {
 	return ""
 }
 
-// PutSecret creates or replaces a secret. Its revision must be one more than the present one, its key version the present.
+// PutSecret creates or updates a secret. It must use the next revision and the current data key version.
 type PutSecret struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Secret        *v1.Secret             `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -3145,11 +3146,11 @@ func (x *PutSecret) GetUid() string {
 	return ""
 }
 
-// BeginReboot records that a machine is asked to boot again. It ends when the agent reports another boot id, or at the deadline.
+// BeginReboot records a reboot request. The request ends when the agent reports a new boot ID or the deadline passes.
 type BeginReboot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// BootId must be the present one.
+	// Must be the machine's current boot ID.
 	BootId        string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	Deadline      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
@@ -3432,12 +3433,12 @@ func (x *SetFeatureLevel) GetLevel() uint32 {
 	return 0
 }
 
-// Revocation takes the trust from one certificate, or from all of a key.
+// Revocation revokes one certificate, or all certificates for one key.
 type Revocation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id is serial/ with the certificate's serial number, or key/ with the SHA-256 of the public key, both in hexadecimal.
+	// Either serial/SERIAL or key/SHA256 of the public key, in hexadecimal.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Subject is whose it was, as user/ann or server/s3.
+	// The owner, for example user/ann or server/s3.
 	Subject       string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3539,7 +3540,7 @@ func (x *Revoke) GetRevocation() *Revocation {
 	return nil
 }
 
-// BeginIncarnation follows a restore: versions and serials continue above all that were handed out before.
+// BeginIncarnation is applied after a restore, so that versions and DNS serials stay higher than any issued before.
 type BeginIncarnation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -3637,7 +3638,7 @@ func (x *ForgetMachine) GetId() string {
 	return ""
 }
 
-// BootStage records a beacon of the cloud-init stub.
+// BootStage records progress reported by the cloud-init boot script.
 type BootStage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3878,7 +3879,7 @@ type SnapshotRecord_Revocation struct {
 }
 
 type SnapshotRecord_End struct {
-	// End counts the records before it: a snapshot without it is torn.
+	// The number of preceding records. A snapshot without this record is truncated.
 	End uint64 `protobuf:"varint,15,opt,name=end,proto3,oneof"`
 }
 
@@ -3959,7 +3960,7 @@ type AppliedRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Version *v1.Version            `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	// Error of the first application, as kind and message; empty if it succeeded.
+	// The error from the original request. Empty if it succeeded.
 	ErrorKind     string `protobuf:"bytes,3,opt,name=error_kind,json=errorKind,proto3" json:"error_kind,omitempty"`
 	ErrorMessage  string `protobuf:"bytes,4,opt,name=error_message,json=errorMessage,proto3" json:"error_message,omitempty"`
 	ErrorHint     string `protobuf:"bytes,5,opt,name=error_hint,json=errorHint,proto3" json:"error_hint,omitempty"`
