@@ -13,6 +13,9 @@ TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
 # Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them.
 export GOFLAGS ?= -trimpath
 
+# Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
+check test-unit test-race: export RAPID_SEED ?= 1
+
 # go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS
 tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format standard-quiet --jsonfile $(BIN)/tests/$(1).json --
 

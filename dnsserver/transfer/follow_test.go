@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -137,9 +138,14 @@ func genChange(t *rapid.T) zone.Change {
 
 // A secondary that follows by whatever it is given always ends up with the zone, octet for octet.
 func TestFollow(t *testing.T) {
+	// A difference that is longer than the zone is sent as the whole zone. These records keep the zone longer than most.
+	var padding []zone.Record
+	for i := range 40 {
+		padding = append(padding, zone.Text(fmt.Sprintf("pad-%d.%s", i, origin), strings.Repeat("x", 200)))
+	}
 	kinds := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
-		z := newZone(t, zone.Config{Serial: rapid.SampledFrom([]uint32{1, 1<<31 - 6, 1<<32 - 1000}).Draw(t, "serial")})
+		z := newZone(t, zone.Config{Records: padding, Serial: rapid.SampledFrom([]uint32{1, 1<<31 - 6, 1<<32 - 1000}).Draw(t, "serial")})
 		w := newWorld(t, transfer.Config{JournalSize: rapid.SampledFrom([]int{600, 3000, 0}).Draw(t, "journal")}, z)
 		var copies [2]secondary
 		step := func(names func(changes []zone.Change) []string, told bool) func(*rapid.T) {
