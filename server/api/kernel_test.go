@@ -22,7 +22,6 @@ func TestSharedKernel(t *testing.T) {
 		},
 		"spec.osPolicy.selinux":  func(s *provisionrv1.PoolSpec) { s.OsPolicy = &provisionrv1.OsPolicy{Selinux: "enforcing"} },
 		"spec.osPolicy.apparmor": func(s *provisionrv1.PoolSpec) { s.OsPolicy = &provisionrv1.OsPolicy{Apparmor: "disabled"} },
-		"spec.osPolicy.reboot":   func(s *provisionrv1.PoolSpec) { s.OsPolicy = &provisionrv1.OsPolicy{Reboot: "coordinated"} },
 	} {
 		o := pool("web", 1)
 		o.GetPool().Spec.Provider = "local"
@@ -50,7 +49,7 @@ func TestSharedKernel(t *testing.T) {
 	near := pool("near", 1)
 	near.GetPool().Spec.Provider = "local"
 	near.GetPool().Spec.Sysctl = map[string]string{"net.ipv4.ip_forward": "1"}
-	near.GetPool().Spec.OsPolicy = &provisionrv1.OsPolicy{UnattendedUpgrades: "security", Reboot: "never"}
+	near.GetPool().Spec.OsPolicy = &provisionrv1.OsPolicy{UnattendedUpgrades: "security", Reboot: "coordinated"}
 	plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{near}})
 	c.ok(err)
 	if text := fmt.Sprint(plan.Changes[0].Errors); strings.Contains(text, "kernel") {

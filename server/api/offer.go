@@ -126,7 +126,6 @@ func (q *inquiry) run(ctx context.Context) {
 		return
 	}
 	name := state.ProviderName(q.pool)
-	q.kernel(name)
 	p, err := q.provider(name)
 	if err != nil {
 		q.decide(name, "images, types and quota", err)
