@@ -6,18 +6,23 @@ SHELL := /bin/bash
 BIN      := bin
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS  := -s -w -X github.com/provisionr/provisionr/internal/version.Version=$(VERSION)
-GOBUILD  := CGO_ENABLED=0 go build -trimpath -ldflags='$(LDFLAGS)'
+GOBUILD  := go build -trimpath -ldflags='$(LDFLAGS)'
 GOARCH   := $(shell go env GOARCH)
 TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
 
 # Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them.
 export GOFLAGS ?= -trimpath
+export CGO_ENABLED := 0
+test-race test-all-race: CGO_ENABLED := 1
+
+# The checkers are faster when they collect garbage less often.
+lint: export GOGC ?= 300
 
 # Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
 check test-unit test-race: export RAPID_SEED ?= 1
 
-# go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS
-tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format standard-quiet --jsonfile $(BIN)/tests/$(1).json --
+# go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS. Vetting is left to lint.
+tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format standard-quiet --jsonfile $(BIN)/tests/$(1).json -- -vet=off
 
 .PHONY: help
 help: ## List the targets
@@ -44,7 +49,7 @@ SMALL := $(foreach m,github.com google.golang.org golang.org/x net encoding text
 .PHONY: agent
 agent: ## Build the agent alone
 	@echo "building the agent"
-	@CGO_ENABLED=0 go build -trimpath -tags grpcnotrace -ldflags='$(LDFLAGS) -funcalign=16' $(SMALL) \
+	@go build -trimpath -tags grpcnotrace -ldflags='$(LDFLAGS) -funcalign=16' $(SMALL) \
 		-o $(BIN)/provisionr-agent-$(GOARCH) ./cmd/provisionr-agent
 
 .PHONY: demo
