@@ -69,23 +69,23 @@ spec:
   # What healthy means: every server serves, and exactly one leads. It is asked before and after each machine that a change interrupts.
   checks:
     - name: serves
-      command: [sh, -c, "echo srvr | nc -q 1 localhost 2181 | grep Mode:"]
+      command: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep Mode:"]
       retries: 10
     - name: leader
-      command: [sh, -c, "echo srvr | nc -q 1 localhost 2181 | grep Mode:"]
+      command: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep Mode:"]
       expect: leader
       on: one
 
   # The leader goes last, so that there is one election and no more. Members come and go one at a time, as those who vote must. One that
   # goes gives up the lead: the others do not follow a leader that their files do not list.
   rollout:
-    last: [sh, -c, "echo srvr | nc -q 1 localhost 2181 | grep -q 'Mode: leader'"]
+    last: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
     membersAtOnce: 1
     beforeLeaving:
       - sh
       - -c
       - |
-        mode() { echo srvr | nc -q 1 localhost 2181 | grep "Mode: $1"; }
+        mode() { echo srvr | nc -w 2 localhost 2181 | grep "Mode: $1"; }
         mode leader || exit 0
         systemctl restart zookeeper
         until mode follower; do sleep 1; done
