@@ -60,7 +60,7 @@ spec:
   sysctl: {net.core.somaxconn: "2048"}
   timezone: Europe/Berlin
   locale: C.UTF-8
-  ntp: {servers: ["%[1]s"], pools: [2.debian.pool.ntp.org]}
+  ntp: {servers: ["%[1]s"], pools: [pool.invalid]}
   networking:
     addresses: [192.0.2.7/32]
     routes: [{to: 198.51.100.0/24, via: "%[1]s"}]

@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -28,7 +29,7 @@ func TestEnsembleLong(t *testing.T) {
 		control.conns = append(control.conns, d.dial(d.api(n), d.admin()))
 	}
 	control.allVote()
-	manifest := zookeeper(t)
+	manifest := zookeeper(t) + "  osPolicy: {reboot: coordinated}\n"
 	apply := func(old, new string) {
 		t.Helper()
 		if !strings.Contains(manifest, old) {
@@ -41,6 +42,7 @@ func TestEnsembleLong(t *testing.T) {
 	e := d.watch(t, "zk", 5, "1053", "2053")
 	e.whole(3)
 	byHand := e.byHand(t)
+	manifest = strings.Replace(manifest, "  size: 3\n", "", 1) // From here on, scale sets the size.
 
 	boots := func() string { return e.each("ps -o lstart= -p 1") }
 	machines := func() (ids string) {
@@ -50,6 +52,7 @@ func TestEnsembleLong(t *testing.T) {
 		return ids
 	}
 	var before string
+	size := 3
 	for _, change := range []struct {
 		name          string
 		machines      int
@@ -58,6 +61,9 @@ func TestEnsembleLong(t *testing.T) {
 		anotherOfEach func() string
 	}{
 		{name: "from 3 to 5 machines", machines: 5, begin: func() { d.pv("scale", "zk", "5") }, everywhere: "grep -q ^server.5= /etc/zookeeper/conf/zoo.cfg"},
+		{name: "a changed line on 5 machines", machines: 5, begin: func() {
+			apply("purgeInterval=24", "purgeInterval=12")
+		}, everywhere: "grep -q purgeInterval=12 /etc/zookeeper/conf/zoo.cfg"},
 		{name: "from 5 to 3 machines", machines: 3, begin: func() { d.pv("scale", "zk", "3") }, everywhere: "! grep -q ^server.4= /etc/zookeeper/conf/zoo.cfg"},
 		{name: "another environment", machines: 3, begin: func() {
 			apply("      enabled: true\n", "      enabled: true\n      override: \"[Service]\\nEnvironment=EDITION=2\\n\"\n")
@@ -66,13 +72,8 @@ func TestEnsembleLong(t *testing.T) {
 			const other = "version: 3.8.0-11+deb12u1}"
 			apply("    - name: zookeeperd ", "    - {name: libzookeeper-java, "+other+"\n    - {name: zookeeper, "+other+"\n    - {name: zookeeperd, "+other+" ")
 		}, everywhere: "dpkg -s zookeeper | grep -q deb12u1"},
-		{name: "a reboot of each", machines: 3, begin: func() {
-			for _, name := range members(3) {
-				e.eventually(name+" may reboot", 5*time.Minute, func() error {
-					_, err := d.try("machine", "reboot", name)
-					return err
-				})
-			}
+		{name: "a coordinated reboot", machines: 3, begin: func() {
+			d.pv("exec", "pool/zk", "--", "touch", "/run/reboot-required")
 		}, everywhere: "true", anotherOfEach: boots},
 		{name: "another machine in the place of each", machines: 3, begin: func() {
 			for _, name := range members(3) {
@@ -84,15 +85,15 @@ func TestEnsembleLong(t *testing.T) {
 			if change.anotherOfEach != nil {
 				before = change.anotherOfEach()
 			}
-			e.unharmed(t, byHand, 3, 3, func() {
+			e.unharmed(t, byHand, size, change.machines, func() {
 				change.begin()
 				e.midway()
 				control.killServer(control.leader())
 				if change.anotherOfEach != nil {
 					e.eventually("another of each", 15*time.Minute, func() error {
-						for i, one := range strings.Split(change.anotherOfEach(), "\n") {
-							if one != "" && strings.Split(before, "\n")[i] == one {
-								return errors.New(one + " is still there")
+						for i, one := range strings.Split(change.anotherOfEach(), "\n")[:3] {
+							if one == "" || strings.Split(before, "\n")[i] == one {
+								return fmt.Errorf("zk-%d is away or unchanged: %q", i+1, one)
 							}
 						}
 						return nil
@@ -100,6 +101,7 @@ func TestEnsembleLong(t *testing.T) {
 				}
 				e.everywhere(change.machines, change.everywhere)
 			})
+			size = change.machines
 		})
 	}
 	t.Run("another agent", func(t *testing.T) {
@@ -109,12 +111,23 @@ func TestEnsembleLong(t *testing.T) {
 				control.killServer(n)
 				control.allVote()
 			}
-			d.pv("agents", "upgrade", "all")
-			e.eventually("each machine has it", 10*time.Minute, func() error {
-				if all := e.each("sha256sum /usr/local/lib/provisionr/provisionr-agent"); strings.Count(all, hash) != 3 {
+			upgraded := func(n int) error {
+				if all := e.each("sha256sum /usr/local/lib/provisionr/provisionr-agent"); strings.Count(all, hash) < n {
 					return fmt.Errorf("they have\n%s", all)
 				}
 				return nil
+			}
+			e.everywhere(3, "true")
+			// The command fails if its own server is the one that is killed. A second one does the rest.
+			var first sync.WaitGroup
+			first.Go(func() { _, _ = d.try("agents", "upgrade", "all") })
+			e.eventually("one machine has it", 3*time.Minute, func() error { return upgraded(1) })
+			control.killServer(control.leader())
+			first.Wait()
+			control.allVote()
+			e.eventually("each machine has it", 5*time.Minute, func() error {
+				_, err := d.try("agents", "upgrade", "all")
+				return errors.Join(err, upgraded(3))
 			})
 			e.everywhere(3, "true")
 		})

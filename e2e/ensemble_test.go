@@ -13,14 +13,11 @@ import (
 	"time"
 )
 
-// TestEnsemble changes a ZooKeeper ensemble in many ways while clients write to it and read from it: none of them may cost more
+// changeEnsemble changes the example's ensemble in several ways while clients write to it and read from it: none of them may cost more
 // than a restart of one server by hand does.
-func TestEnsemble(t *testing.T) {
-	t.Parallel()
-	d := startDev(t, "10.214.15.0/24", 18700)
+func (d *dev) changeEnsemble(t *testing.T) {
 	manifest := zookeeper(t)
-	d.pv("apply", "-f", d.manifest(manifest), "--yes", "--timeout", "15m")
-	e := d.watch(t, "zk", 5)
+	e := d.watch(t, "zk", 4)
 	e.whole(3)
 	byHand := e.byHand(t)
 
@@ -68,14 +65,17 @@ func members(n int) (names []string) {
 func (e *ensemble) whole(n int) {
 	e.t.Helper()
 	since := time.Now()
-	e.eventually(fmt.Sprintf("%d servers are an ensemble", n), 3*time.Minute, func() error {
+	// Restarts by hand are timed with this, so it looks as often as the servers are asked.
+	for pause(e.t.Context()) {
 		modes := e.modes(members(n), since)
 		slices.Sort(modes)
-		if modes[n-1] != "leader" || modes[0] != "follower" || modes[n-2] != "follower" {
-			return fmt.Errorf("they are %v", modes)
+		if modes[n-1] == "leader" && modes[0] == "follower" && modes[n-2] == "follower" {
+			return
 		}
-		return nil
-	})
+		if time.Since(since) > 3*time.Minute {
+			e.t.Fatalf("%d servers are no ensemble: they are %v", n, modes)
+		}
+	}
 }
 
 // everywhere waits until a change is proven on n machines, a shell command succeeds on each, and they are a whole ensemble.

@@ -245,13 +245,12 @@ func (d *dev) waitReady(pool string, n int) {
 	})
 }
 
-// eventually polls until f returns nil; the last error is reported at the deadline.
+// eventually polls until f returns nil; the last error is reported at the deadline. Most polls start the CLI, which takes processor
+// time from the machines, so they slow down as the wait grows.
 func (d *dev) eventually(what string, within time.Duration, f func() error) {
 	d.t.Helper()
 	deadline := time.Now().Add(within)
-	tick := time.NewTicker(300 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	for pause := 100 * time.Millisecond; ; pause = min(pause*5/4, 1500*time.Millisecond) {
 		err := f()
 		if err == nil {
 			return
@@ -260,7 +259,7 @@ func (d *dev) eventually(what string, within time.Duration, f func() error) {
 			d.t.Fatalf("not so within %s: %s: %v", within, what, err)
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(pause):
 		case <-d.t.Context().Done():
 			d.t.Fatal(d.t.Context().Err())
 		}
