@@ -27,7 +27,7 @@ func (s *Server) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObj
 		return nil, errs.New(errs.Internal, "cannot encode objects: %w", err)
 	}
 	present := copied.Read()
-	if need, level := fsm.Needs(command), present.Cluster().GetFeatureLevel(); need > level {
+	if need, level := fsm.Needs(command), present.FeatureLevel(); need > level {
 		return nil, errs.New(errs.Unsupported, "this needs feature level %d, the cluster is at %d", need, level).
 			WithHint("upgrade all servers: the feature level follows")
 	}

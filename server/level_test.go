@@ -127,39 +127,25 @@ func putMember(m *provisionrv1.Member) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
 }
 
-// TestRollingUpgrade: with the last member upgraded the cluster has the new level, and what the level brings, by itself.
+// TestRollingUpgrade: the feature level rises when the last member is upgraded.
 func TestRollingUpgrade(t *testing.T) {
-	l, authority := newLog(t, 2)
-	b, c := memberAt("b", 2, nil), memberAt("c", 2, nil)
-	l.must(putMember(b), putMember(c))
+	l, _ := newLog(t, state.BaseLevel)
+	l.must(putMember(memberAt("b", state.BaseLevel, nil)), putMember(memberAt("c", state.BaseLevel, nil)))
 	ctx, cancel := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
 	levels := &leveller{store: l.store, raft: l, caller: &provisionrv1.Caller{Name: "a", Kind: "server"}, log: slog.New(slog.DiscardHandler)}
 	loops.Go(func() { _ = levels.run(ctx) })
-	loops.Go(func() {
-		changed := func() <-chan struct{} { return l.store.Watch(state.TableAuthorities, state.TableCluster) }
-		_ = authority.KeepSSH(ctx, changed, func(ctx context.Context, cmd *raftlogv1.Command) error {
-			_, err := l.Do(ctx, nil, rand.Text(), cmd)
-			return err
-		})
-	})
 	defer loops.Wait()
 	defer cancel()
-	a := proto.CloneOf(l.store.Read().Member("a"))
-	for _, m := range []*provisionrv1.Member{a, b} {
-		m.FeatureLevel = 3
+	for _, name := range []string{"a", "b", "c"} {
+		if level := l.store.Read().FeatureLevel(); level != state.BaseLevel {
+			t.Fatalf("before %s is upgraded the cluster is at level %d", name, level)
+		}
+		m := proto.CloneOf(l.store.Read().Member(name))
+		m.FeatureLevel = fsm.Level
 		l.must(putMember(m))
-		if level := l.store.Read().Cluster().GetFeatureLevel(); level != 2 || len(authority.SSHAuthorities()) != 0 {
-			t.Fatalf("with a member at level 2 left, the cluster is at %d", level)
-		}
-		if _, err := l.Do(ctx, nil, rand.Text(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{}}}); !errs.Is(err, errs.Unsupported) {
-			t.Errorf("a command of level 3: %v", err)
-		}
 	}
-	c.FeatureLevel = 3
-	l.must(putMember(c))
-	l.until("the cluster is at level 3", func(s *state.Snapshot) bool { return s.Cluster().GetFeatureLevel() == 3 })
-	l.until("there is an authority for ssh", func(*state.Snapshot) bool { return len(authority.SSHAuthorities()) == 1 })
+	l.until("the cluster is at the new level", func(s *state.Snapshot) bool { return s.FeatureLevel() == fsm.Level })
 }
 
 func TestFuture(t *testing.T) {
@@ -190,8 +176,8 @@ func TestFuture(t *testing.T) {
 	if after.Pool("web").GetSpec().GetSize() != 2 || l.store.Read().Pool("web").GetMetadata().GetGeneration() != 1 {
 		t.Error("the present has changed the copy")
 	}
-	old, _ := newLog(t, 2)
-	if _, err := (&Server{store: old.store}).future(nil, pool(&provisionrv1.PoolSpec{Size: 1, Timezone: "UTC"})); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("a field of level 3 at level 2: %v", err)
+	old, _ := newLog(t, state.BaseLevel)
+	if _, err := (&Server{store: old.store}).future(nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
+		t.Errorf("a field of level 5 at the base level: %v", err)
 	}
 }

@@ -169,7 +169,7 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 		if !o.GetPool().GetSpec().GetKeepSize() {
 			continue
 		}
-		if level := snapshot.Cluster().GetFeatureLevel(); level < 5 {
+		if level := snapshot.FeatureLevel(); level < state.LevelWholeRequest {
 			return nil, errs.New(errs.Unsupported, "cannot apply Pool %q without spec.size: the cluster is at feature level %d", spec.Name(o), level).
 				WithHint("give spec.size, or upgrade all servers: the feature level follows")
 		}

@@ -51,7 +51,6 @@ func TestEvictSealsSecretsAnew(t *testing.T) {
 	count := 1
 	for done := 0; done <= count; done++ {
 		c, _ := newCluster(t)
-		c.cluster.FeatureLevel = 3
 		c.join(t, "b")
 		for i := range 20 {
 			c.putSecret(t, fmt.Sprintf("s%d", i), value(i))

@@ -23,9 +23,6 @@ import (
 // purposeSSH is the purpose of an authority that signs keys for ssh.
 const purposeSSH = "ssh"
 
-// sshLevel is the feature level that has authorities for ssh.
-const sshLevel = 3
-
 // sshBackdated is how long before its making a certificate begins to hold: clocks differ.
 const sshBackdated = 5 * time.Minute
 
@@ -38,11 +35,11 @@ type SSHCertificate struct {
 	Expires    time.Time
 }
 
-// EnsureSSHAuthority returns the command that has an authority for ssh sign, or nil where one does, or the feature level has none
+// EnsureSSHAuthority returns the command that has an authority for ssh sign, or nil where one does, or there is no cluster
 // yet: the one that is prepared or, where there is none, a new one. Of two that are proposed at a time the second is refused.
 func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 	records := a.config.State()
-	if records.Cluster().GetFeatureLevel() < sshLevel {
+	if records.Cluster() == nil {
 		return nil, nil
 	}
 	var next *raftlogv1.Authority
@@ -131,7 +128,7 @@ func (a *CA) KeepSSH(ctx context.Context, changed func() <-chan struct{}, put fu
 }
 
 // SSHAuthorities returns the public keys that certify hosts and users, in the form of authorized_keys(5) without line ends: the
-// one that signs first. There is none below feature level 3.
+// one that signs first.
 func (a *CA) SSHAuthorities() []string {
 	var signs, trusted []string
 	for row := range a.config.State().Authorities() {

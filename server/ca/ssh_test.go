@@ -25,13 +25,9 @@ import (
 func sshCluster(t *testing.T) *cluster {
 	t.Helper()
 	c, _ := newCluster(t)
-	if cmd := must[*raftlogv1.Command](t)(c.cas["a"].EnsureSSHAuthority()); cmd != nil {
-		t.Fatalf("an authority below level 3: %v", cmd)
-	}
 	if _, err := c.cas["a"].SignUser(userKey(t), "alice", []string{"alice"}, time.Hour); !errs.Is(err, errs.Unavailable) {
 		t.Fatalf("signed without an authority: %v", err)
 	}
-	c.cluster.FeatureLevel = 3
 	roots := len(c.cas["a"].Roots())
 	c.apply(t, must[*raftlogv1.Command](t)(c.cas["a"].EnsureSSHAuthority()))
 	if cmd := must[*raftlogv1.Command](t)(c.cas["a"].EnsureSSHAuthority()); cmd != nil {
@@ -229,7 +225,6 @@ func TestKeysThatAreCertified(t *testing.T) {
 
 func TestKeepSSH(t *testing.T) {
 	c, _ := newCluster(t)
-	c.cluster.FeatureLevel = 3
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	never := make(chan struct{})

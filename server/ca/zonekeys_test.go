@@ -16,7 +16,6 @@ func TestEvictSealsZoneKeysAnew(t *testing.T) {
 	count := 1
 	for done := 0; done <= count; done++ {
 		c, _ := newCluster(t)
-		c.cluster.FeatureLevel = 4
 		c.join(t, "b")
 		for i := range keys {
 			name := fmt.Sprintf("z%d.internal/%d", i, i)

@@ -208,7 +208,7 @@ func (n *Node) checkRequests(requests []*raftlogv1.Request) error {
 	if len(requests) == 0 || len(requests) > maxBatch {
 		return errs.New(errs.Invalid, "cannot propose %d requests: at least 1 and at most %d", len(requests), maxBatch)
 	}
-	level := max(1, n.config.Store.Read().Cluster().GetFeatureLevel())
+	level := n.config.Store.Read().FeatureLevel()
 	for _, r := range requests {
 		if size := proto.Size(r); size > maxRequestBytes {
 			return errs.New(errs.Exhausted, "the request is too large: %d bytes, at most %d", size, maxRequestBytes).WithHint("apply fewer objects at once")

@@ -168,7 +168,7 @@ func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 	case before == nil || moved || t.view.pools[name] == nil:
 		t.fillPool(after)
 	}
-	if len(before.GetSpec().GetRecords())+len(after.GetSpec().GetRecords()) > 0 && t.layout.mark.names {
+	if len(before.GetSpec().GetRecords())+len(after.GetSpec().GetRecords()) > 0 {
 		t.statics = true
 	}
 	if before != nil && after != nil && !moved && slices.Equal(before.GetSpec().GetRoles(), after.GetSpec().GetRoles()) {

@@ -24,7 +24,7 @@ func meta(name string) *provisionrv1.Metadata {
 func put(t *testing.T, store *state.Store, zoneIndex uint64, rows ...any) {
 	t.Helper()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", Name: "c", SerialBase: 1<<32 - 1, ZoneIndex: zoneIndex, DefaultZone: "default", FeatureLevel: state.LevelNames})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", Name: "c", SerialBase: 1<<32 - 1, ZoneIndex: zoneIndex, DefaultZone: "default", FeatureLevel: state.BaseLevel})
 	for _, row := range rows {
 		tx.Put(row)
 	}

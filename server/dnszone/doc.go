@@ -8,8 +8,8 @@
 //
 // Zones are made in two ways, which agree: [Build] makes them whole, and a [Publisher] follows the rows that changes of names
 // have written ([state.Store.Changes]) to the names that may be different, and asks the same functions for these names
-// only. It builds anew where the zones themselves, networks or servers change, where the state does not remember what has
-// changed, and below [state.LevelNames].
+// only. It builds anew where the zones themselves, networks or servers change, and where the state does not remember what has
+// changed.
 //
 // A zone that cannot be signed is left out of what a Publisher publishes, and the others go on; where signing takes long they do
 // not wait for it.

@@ -33,7 +33,6 @@ type layout struct {
 // mark is what of the cluster record the records depend on beside the serial.
 type mark struct {
 	incarnation uint64
-	names       bool
 	defaultZone string
 }
 
@@ -86,7 +85,7 @@ func newLayout(s *state.Snapshot, cfg Config) *layout {
 }
 
 func markOf(s *state.Snapshot) mark {
-	return mark{incarnation: s.Cluster().GetIncarnation(), names: s.NamesLevel(), defaultZone: s.DefaultZoneName()}
+	return mark{incarnation: s.Cluster().GetIncarnation(), defaultZone: s.DefaultZoneName()}
 }
 
 // holds reports whether the layout is that of another snapshot as far as no rows tell.

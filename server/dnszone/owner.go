@@ -98,7 +98,7 @@ func (v *view) appendSlot(records []zone.Record, slot *provisionrv1.Slot) []zone
 	for _, addr := range addrs {
 		records = append(records, zone.Address(slot.GetFqdn(), addr))
 	}
-	if len(addrs) == 0 || !v.layout.mark.names {
+	if len(addrs) == 0 {
 		return records
 	}
 	return appendFacts(records, slot.GetFqdn(), v.s.Pool(slot.GetPool()), m)

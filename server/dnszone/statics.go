@@ -42,12 +42,10 @@ func newStatics(s *state.Snapshot) *statics {
 	for z := range s.Zones() {
 		add(z.GetSpec().GetDomain(), s.Records(z.GetMetadata().GetName()))
 	}
-	if s.NamesLevel() {
-		for p := range s.Pools() {
-			// Admitted records can be packed.
-			if records, err := state.PackRecords(p.GetSpec().GetRecords()); err == nil {
-				add(s.Zone(s.ZoneName(p)).GetSpec().GetDomain(), records)
-			}
+	for p := range s.Pools() {
+		// Admitted records can be packed.
+		if records, err := state.PackRecords(p.GetSpec().GetRecords()); err == nil {
+			add(s.Zone(s.ZoneName(p)).GetSpec().GetDomain(), records)
 		}
 	}
 	st.places = make([]staticPlace, 0, size)

@@ -19,7 +19,7 @@ import (
 
 func commit(t interface{ Fatal(...any) }, store *state.Store, index uint64, rows ...any) {
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", DefaultZone: "a", ZoneIndex: index, FeatureLevel: state.LevelNames})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", DefaultZone: "a", ZoneIndex: index, FeatureLevel: state.BaseLevel})
 	for _, row := range rows {
 		tx.Put(row)
 	}

@@ -53,8 +53,7 @@ func (p *Publisher) change(s *state.Snapshot, serial uint32) (*turn, error) {
 	if ok && len(rows) == 0 && serial == p.serial && view.layout.holds(s, p.cfg.Zones) {
 		return &turn{same: true}, nil
 	}
-	// Below that level not every change of what is published is a change of names.
-	if !ok || !s.NamesLevel() {
+	if !ok {
 		return nil, nil
 	}
 	// Until the changes are made, the view is neither here nor there.

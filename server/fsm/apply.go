@@ -83,11 +83,7 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.recordEvent(kind.RecordEvent.GetEvent())
 	}
 	if a.Cluster() == nil && c.GetKind() != nil {
-		return errs.New(errs.Conflict, "the cluster is not initialised").WithHint("run provisionr server once with --init, or provisionr dev")
-	}
-	if need := needs(c); need > a.level() {
-		return errs.New(errs.Unsupported, "the command needs feature level %d, the cluster is at %d", need, a.level()).
-			WithHint("upgrade all servers, then raise the feature level")
+		return errs.New(errs.Conflict, "the cluster is not initialised").WithHint("run provisionr server once with --bootstrap, or provisionr dev")
 	}
 	switch kind := c.GetKind().(type) {
 	case *raftlogv1.Command_ApplyObjects:

@@ -32,7 +32,6 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 	if cluster.FeatureLevel > Level {
 		return errs.New(errs.Invalid, "feature level %d does not exist", cluster.FeatureLevel)
 	}
-	cluster.FeatureLevel = max(1, cluster.GetFeatureLevel())
 	a.version.Incarnation = cluster.GetIncarnation()
 	a.PutCluster(cluster)
 	a.names = true
@@ -128,13 +127,8 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 		return nil
 	}
 	cluster = proto.CloneOf(cluster)
-	names := a.NamesLevel()
 	cluster.FeatureLevel = level
 	a.PutCluster(cluster)
-	if !names && a.NamesLevel() {
-		a.adoptNames()
-		a.names = true
-	}
 	a.event("FeatureLevelRaised", fmt.Sprintf("the cluster is at feature level %d", level), false, "", nil)
 	return nil
 }

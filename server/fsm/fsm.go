@@ -16,13 +16,6 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Level is the newest command set that this version understands. Level 2 has heirs, notices and adopted machines, and what a
-// pool, a network and a provider can say of a cloud; level 3 has VPNs, secrets, facts, reboots, the authority for SSH, and what
-// a pool and a network can say of a machine beyond files and packages; level 4 has records of all kinds, endpoints, machines' facts
-// in their names, signed and transferred zones, and classless reverse zones; what is of a later level, the protos' option
-// since_level says: see [Needs].
-const Level = 5
-
 // MaxRequests bounds the requests of one log entry.
 const MaxRequests = 1024
 

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"testing"
 
@@ -11,7 +9,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -217,76 +214,5 @@ func TestCloudFieldsAreCopied(t *testing.T) {
 	m, made := w.store.Read().Machine("m-1"), w.store.Read().Pool("web")
 	if why := state.Outdated(made, m); why != "" || m.GetSpec().GetImage().GetName() != "debian-12-*" || m.GetSpec().GetSpot() == nil {
 		t.Errorf("%s: %v", why, m.GetSpec())
-	}
-}
-
-// TestLevels refuses in a cluster of level 1 what level 2 brought, whatever was proposed.
-func TestLevels(t *testing.T) {
-	w := newWorld(t)
-	first := initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = 1
-	w.must(first)
-	w.must(put(pool("web", 1)))
-	w.serving("m-1", "web", 1)
-	address6 := move("m-1", degraded, ready)
-	address6.GetSetPhase().Address6 = "2001:db8::1"
-	for _, c := range []*raftlogv1.Command{
-		createHeir("m-2", "web", 1, 1), handOver("web-1", "m-1", "m-2"), notice("m-1", nil), adopt("m-1", "10.88.0.3"), address6,
-	} {
-		if Needs(c) != 2 {
-			t.Errorf("%v needs level %d", c, Needs(c))
-		}
-		w.refuse(errs.Unsupported, c)
-	}
-	w.refuse(errs.Invalid, put(loose("far", "")))
-	spot := pool("web", 1)
-	spot.GetPool().Spec.Spot = &provisionrv1.Spot{}
-	for _, c := range []*raftlogv1.Command{put(spot), put(loose("far", "")), put(pool("a", 1), spot)} {
-		if Needs(c) != 2 {
-			t.Errorf("%v needs level %d", c, Needs(c))
-		}
-	}
-	for _, c := range []*raftlogv1.Command{put(pool("a", 1)), initCommand(), scale("web", 2), create("m-2", "web", 1, 1)} {
-		if Needs(c) != 1 {
-			t.Errorf("%v needs level %d", c, Needs(c))
-		}
-	}
-}
-
-// TestLevel1Replay applies a log of level 1: it must give the very bytes that the first version gave.
-func TestLevel1Replay(t *testing.T) {
-	const want = "d6f74efc7e4661cc5c13331487c3afb5c540cf90f9db77661ce1d008cf3a8f43"
-	w := newWorld(t)
-	first := initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = 1
-	w.must(first)
-	w.must(put(pool("web", 3, "www"), pool("db", 1)))
-	for i, id := range []string{"m-1", "m-2", "m-3"} {
-		w.serving(id, "web", uint32(i+1))
-	}
-	w.must(bind("m-1", 1, "k1"))
-	w.apply(bind("m-1", 1, "k2"))
-	w.must(put(loose("far", "10.99.0.0/24")))
-	p := pool("far", 2)
-	p.GetPool().Spec.Network = "far"
-	w.must(put(p))
-	w.serving("m-f", "far", 1)
-	for _, address := range []string{"10.99.0.7", "10.99.0.8", "10.99.0.8", "10.98.0.1"} {
-		c := move("m-f", ready, ready)
-		c.GetSetPhase().Address = address
-		w.must(c)
-	}
-	w.apply(put(loose("far", "10.99.1.0/24")), put(loose("farther", "")), put(network("far", "10.99.0.0/24")))
-	w.die("m-2", ready)
-	w.must(create("m-4", "web", 2, 1))
-	w.must(scale("web", 2))
-	w.die("m-3", ready)
-	w.must(remove("machines", "web-1"))
-	w.must(remove("pools", "far"))
-	w.die("m-f", ready)
-	w.must(put(zone("other", "example.org", "a", "b")))
-	sum := sha256.Sum256(w.snapshot())
-	if got := hex.EncodeToString(sum[:]); got != want {
-		t.Errorf("the log gives %s", got)
 	}
 }

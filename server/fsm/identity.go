@@ -70,10 +70,9 @@ func (a *applier) quarantine(id, reason string) *errs.Error {
 	return nil
 }
 
-// leaves notes that a quarantined machine does not share its pool's names any more. Below that level it kept them until the
-// next change of names.
+// leaves notes that a quarantined machine does not share its pool's names any more.
 func (a *applier) leaves(m *provisionrv1.Machine) {
-	a.names = a.names || a.NamesLevel() && m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+	a.names = a.names || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
 }
 
 // sessionSeen uses the join token up: the agent has shown that it holds the key.

@@ -67,7 +67,7 @@ func (a *applier) domainIsFree(name, domain string) *errs.Error {
 	for z := range a.Zones() {
 		switch other := z.GetMetadata().GetName(); {
 		case z.GetSpec().GetDomain() != domain || other == name:
-		case a.level() < levelWhole:
+		case a.FeatureLevel() < state.LevelWholeRequest:
 			return errs.New(errs.Conflict, "zone %s has the domain %s already", other, domain)
 		default:
 			return errs.New(errs.Conflict, "zone %s cannot have the domain %s: it is that of zone %s", name, domain, other)
@@ -162,7 +162,7 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 	if present == nil && count(a.Providers(), maxObjects) >= maxObjects {
 		return full("providers")
 	}
-	if what := state.Moved(present, wanted); present != nil && what != "" && a.level() >= 2 {
+	if what := state.Moved(present, wanted); present != nil && what != "" {
 		if n := state.MachinesAt(&a.Tx.Snapshot, name); n > 0 {
 			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has %d machines, which would not be found any more", what, name, n).
 				WithHint("make another provider, and have the pools move to it")

@@ -52,9 +52,6 @@ func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 	default:
 		return errs.New(errs.Invalid, "an authority is for TLS or for ssh, not for %q", clip(purpose, maxName))
 	}
-	if err := a.least(3, "an authority for ssh"); err != nil {
-		return err
-	}
 	for other := range a.Authorities() {
 		if other.GetPurpose() == purpose && other.GetState() == "active" && wanted.GetState() == "active" && other.GetId() != wanted.GetId() {
 			return errs.New(errs.Conflict, "signing key %.16s is active for ssh already", other.GetId())

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -10,10 +12,11 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestMarked: a field that is marked and set demands its level, wherever it is in a message.
-func TestMarked(t *testing.T) {
+// TestSinceLevel: a field that is marked and set demands its level, wherever it is in a message.
+func TestSinceLevel(t *testing.T) {
 	since := &descriptorpb.FieldOptions{}
 	proto.SetExtension(since, provisionrv1.E_SinceLevel, uint32(7))
 	one, many := descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(), descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
@@ -49,8 +52,46 @@ func TestMarked(t *testing.T) {
 		{"in a field", with("one", protoreflect.ValueOfMessage(fresh)), 7},
 		{"in a list", list, 7},
 	} {
-		if level := marked(c.m); level != c.want {
+		if level := sinceLevel(c.m); level != c.want {
 			t.Errorf("%s: level %d, want %d", c.name, level, c.want)
 		}
+	}
+}
+
+// TestBaseLevelReplay applies a log at the base level. The hash is that of the snapshot which release ca57c95 makes of it.
+func TestBaseLevelReplay(t *testing.T) {
+	const want = "900182ba09dd97f194ce1a53e17b81e8690e5627d184ee4eaedd423f4954ab43"
+	w := newWorld(t)
+	first := initCommand()
+	first.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
+	w.must(first)
+	w.must(put(pool("web", 3, "www"), pool("db", 1)))
+	for i, id := range []string{"m-1", "m-2", "m-3"} {
+		w.serving(id, "web", uint32(i+1))
+	}
+	w.must(bind("m-1", 1, "k1"))
+	w.apply(bind("m-1", 1, "k2"))
+	w.must(put(loose("far", "10.99.0.0/24")))
+	p := pool("far", 2)
+	p.GetPool().Spec.Network = "far"
+	w.must(put(p))
+	w.serving("m-f", "far", 1)
+	for _, address := range []string{"10.99.0.7", "10.99.0.8", "10.99.0.8", "10.98.0.1"} {
+		c := move("m-f", ready, ready)
+		c.GetSetPhase().Address = address
+		w.must(c)
+	}
+	w.apply(put(loose("far", "10.99.1.0/24")), put(loose("farther", "")), put(network("far", "10.99.0.0/24")))
+	w.die("m-2", ready)
+	w.must(create("m-4", "web", 2, 1))
+	w.must(scale("web", 2))
+	w.die("m-3", ready)
+	w.must(remove("machines", "web-1"))
+	w.must(remove("pools", "far"))
+	w.die("m-f", ready)
+	w.must(put(zone("other", "example.org", "a", "b")))
+	sum := sha256.Sum256(w.snapshot())
+	if got := hex.EncodeToString(sum[:]); got != want {
+		t.Errorf("the log gives %s", got)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
@@ -62,9 +60,6 @@ func (a *applier) poolOwner(p *provisionrv1.Pool) recordOwner {
 // from networks.
 func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
 	name, spec := zone.GetMetadata().GetName(), zone.GetSpec()
-	if !a.NamesLevel() {
-		return checkPlainRecords(name, spec.GetRecords())
-	}
 	domain := spec.GetDomain()
 	switch reverse := domain == "arpa" || strings.HasSuffix(domain, ".arpa"); {
 	case reverse && (present == nil || present.GetSpec().GetDomain() != domain):
@@ -106,29 +101,6 @@ func (a *applier) checkNesting(present, zone *provisionrv1.Zone) *errs.Error {
 
 func isSigned(z *provisionrv1.Zone) bool {
 	return z.GetSpec().GetDnssec() == "presigned" || z.GetSpec().GetDnssec() == "online"
-}
-
-// checkPlainRecords checks static records as members below [state.LevelNames] do.
-func checkPlainRecords(zone string, records []*provisionrv1.StaticRecord) *errs.Error {
-	if len(records) > maxRecords {
-		return errs.New(errs.Invalid, "zone %s has %d records: the most is %d", zone, len(records), maxRecords)
-	}
-	seen := make(map[string]bool, len(records))
-	for _, r := range records {
-		if err := checkName("record", r.GetName()); err != nil {
-			return err
-		}
-		if seen[r.GetName()] {
-			return errs.New(errs.Invalid, "zone %s has two records %s", zone, r.GetName()).WithHint("give one record with all its addresses")
-		}
-		seen[r.GetName()] = true
-		for _, address := range r.GetAddresses() {
-			if addr, err := netip.ParseAddr(address); err != nil || addr.Zone() != "" {
-				return errs.New(errs.Invalid, "record %s: %q is not an address", r.GetName(), clip(address, maxName))
-			}
-		}
-	}
-	return nil
 }
 
 // checkRecords checks the static records of one owner. Who else has their names is for the registry to say.
@@ -237,43 +209,4 @@ func (a *applier) checkPoolNames(p *provisionrv1.Pool) *errs.Error {
 		seen[n.Name] = true
 	}
 	return nil
-}
-
-// adoptNames looks at what pools and zones said of names before there was [state.LevelNames]: members of the version before
-// took it without understanding it. What is not valid, or another's name, is dropped.
-func (a *applier) adoptNames() {
-	for _, named := range slices.Collect(a.Zones()) {
-		z := a.WholeZone(named.GetMetadata().GetName())
-		owner, records := zoneOwner(z), z.GetSpec().GetRecords()
-		if !slices.ContainsFunc(records, func(r *provisionrv1.StaticRecord) bool { return owner.checkRecord(r) != nil }) {
-			continue
-		}
-		z.Spec.Records = slices.DeleteFunc(records, func(r *provisionrv1.StaticRecord) bool {
-			return owner.checkRecord(r) != nil
-		})
-		a.Put(z)
-		a.dropped(owner, "")
-	}
-	for _, p := range slices.Collect(a.Pools()) {
-		if len(p.GetSpec().GetRecords())+len(p.GetSpec().GetEndpoints()) == 0 {
-			continue
-		}
-		if err := a.checkPoolNames(p); err == nil && !slices.ContainsFunc(slices.Collect(a.PoolNames(p)), func(n state.NameOwner) bool {
-			held := a.NameOwner(n.Zone, n.Name)
-			return held != nil && *held != n
-		}) {
-			for n := range a.PoolNames(p) {
-				a.ClaimName(n)
-			}
-			continue
-		}
-		p = proto.CloneOf(p)
-		p.Spec.Records, p.Spec.Endpoints = nil, nil
-		a.Put(p)
-		a.dropped(a.poolOwner(p), p.GetMetadata().GetName())
-	}
-}
-
-func (a *applier) dropped(owner recordOwner, pool string) {
-	a.event("RecordsDropped", owner.text+" had records that are not valid: apply it again", true, pool, nil)
 }

@@ -12,7 +12,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 func withRecords(o *provisionrv1.Object, records ...*provisionrv1.StaticRecord) *provisionrv1.Object {
@@ -212,75 +211,4 @@ func TestSignedZonesAreNotNested(t *testing.T) {
 	w.refuse(errs.Conflict, in("deep", "a.b.elsewhere.example", "off"))
 	w.must(in("default", "provisionr.internal", "presigned"))
 	w.refuse(errs.Conflict, in("inner", "a.provisionr.internal", ""))
-
-	before := newWorld(t)
-	c := initCommand()
-	c.GetInitCluster().Cluster.FeatureLevel = state.LevelNames - 1
-	before.must(c)
-	before.must(in("inner", "a.provisionr.internal", "online"))
-	before.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelNames}}})
-	before.must(put(withRecords(zone("default", "provisionr.internal"), textRecord("x", "y"))))
-	before.must(in("inner", "a.provisionr.internal", "presigned"))
-	before.must(in("inner", "a.provisionr.internal", "off"))
-	before.refuse(errs.Conflict, in("inner", "a.provisionr.internal", "online"))
-}
-
-// TestNamesBeforeTheirLevel: below the level what is said of further names is taken and not looked at; with the level it is
-// registered, and dropped where it is not valid or somebody else's.
-func TestNamesBeforeTheirLevel(t *testing.T) {
-	w := newWorld(t)
-	c := initCommand()
-	c.GetInitCluster().Cluster.FeatureLevel = state.LevelNames - 1
-	w.must(c)
-	bad := zone("other", "other.internal", "good", "bad")
-	bad.GetZone().Spec.Records[1].Cname = "good"
-	w.must(put(bad))
-	w.must(put(withRecords(pool("a", 1), textRecord("x", "1"), addressRecord("y", "192.0.2.1"))))
-	w.must(put(withRecords(pool("b", 1), textRecord("x", "2"))))
-	w.must(put(withRecords(pool("c", 1), textRecord("x\x00", "2"))))
-	w.must(put(pool("y2", 1)))
-	w.refuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), textRecord("a.b", "1"))))
-	if owner := w.store.Read().NameOwner("default", "x"); owner != nil {
-		t.Errorf("the name is %v's", owner)
-	}
-	before := dnszone.Serial(w.store.Read().Cluster())
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelNames}}})
-	s := w.store.Read()
-	if owner := s.NameOwner("default", "x"); owner == nil || owner.Owner != "a" {
-		t.Errorf("the name is %v's", owner)
-	}
-	if len(s.Pool("a").GetSpec().GetRecords()) != 2 || s.Pool("b").GetSpec().GetRecords() != nil || s.Pool("c").GetSpec().GetRecords() != nil {
-		t.Error("not the right pools have their records")
-	}
-	if records := s.WholeZone("other").GetSpec().GetRecords(); len(records) != 1 || s.NameOwner("other", "bad") != nil || s.NameOwner("other", "good") == nil {
-		t.Errorf("the zone's records are %v", records)
-	}
-	if dnszone.Serial(s.Cluster()) == before {
-		t.Error("names have the same serial")
-	}
-	again := newWorld(t)
-	if err := again.fsm.Restore(bytes.NewReader(w.snapshot())); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func TestNamesNeedTheirLevel(t *testing.T) {
-	signed, reverse := zone("z", "z.internal"), network("n", "10.0.0.0/25")
-	signed.GetZone().Spec.Dnssec = "presigned"
-	reverse.GetNetwork().Spec.Reverse = "classless"
-	transferred := zone("z", "z.internal")
-	transferred.GetZone().Spec.Transfer = &provisionrv1.ZoneTransfer{}
-	endpoint := pool("a", 1)
-	endpoint.GetPool().Spec.Endpoints = []*provisionrv1.PoolEndpoint{{Service: "http", Port: 80}}
-	for _, o := range []*provisionrv1.Object{
-		signed, reverse, transferred, endpoint, withRecords(pool("a", 1), addressRecord("x", "192.0.2.1")),
-		withRecords(zone("z", "z.internal"), textRecord("x", "y")), withRecords(zone("z", "z.internal"), addressRecord("x.y", "192.0.2.1")),
-	} {
-		if need := Needs(put(user("u", provisionrv1.Role_ROLE_ADMIN), o)); need != state.LevelNames {
-			t.Errorf("%v needs level %d", o, need)
-		}
-	}
-	if need := Needs(put(zone("z", "z.internal", "x"))); need != 1 {
-		t.Errorf("a plain zone needs level %d", need)
-	}
 }

@@ -23,9 +23,6 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	if err != nil {
 		return err
 	}
-	if !parsed.Prefix.IsValid() && a.level() < 2 {
-		return errs.New(errs.Invalid, "network %s: %q is not a range", name, "").WithHint("give a range as 10.88.0.0/24")
-	}
 	if err := a.checkReverse(wanted, parsed); err != nil {
 		return err
 	}
@@ -53,7 +50,7 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 func (a *applier) checkReverse(n *provisionrv1.Network, parsed state.Range) *errs.Error {
 	reverse, name := n.GetSpec().GetReverse(), n.GetMetadata().GetName()
 	switch {
-	case !a.NamesLevel() || reverse == "" || reverse == "octet":
+	case reverse == "" || reverse == "octet":
 		return nil
 	case reverse != "classless":
 		return errs.New(errs.Invalid, "network %s: reverse is octet or classless, not %q", name, clip(reverse, maxName))
@@ -66,11 +63,11 @@ func (a *applier) checkReverse(n *provisionrv1.Network, parsed state.Range) *err
 
 // remember returns a network as it is to be recorded: with what the user wrote, and completed by what the provider had added
 // to that before, so that nothing that machines use goes away until the provider has completed it anew. What says what was
-// written is such a completion already. Level 1 took all for written.
+// written is such a completion already.
 func (a *applier) remember(present, wanted *provisionrv1.Network) *provisionrv1.Network {
 	out := proto.CloneOf(wanted)
 	switch {
-	case a.level() < 2 || out.GetSpec() == nil:
+	case out.GetSpec() == nil:
 		out.Written = nil
 	case out.GetWritten() == nil:
 		out.Written = proto.CloneOf(out.GetSpec())
@@ -123,7 +120,7 @@ func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed s
 	for _, claim := range slices.Collect(a.Claims(name)) {
 		addr, err := netip.ParseAddr(claim.GetAddress())
 		// An IPv6 address beside an IPv4 one is none of the range's.
-		if err == nil && (parsed.Usable(addr) || a.level() >= 2 && addr.Is6() && parsed.Prefix.Addr().Is4()) {
+		if err == nil && (parsed.Usable(addr) || addr.Is6() && parsed.Prefix.Addr().Is4()) {
 			continue
 		}
 		if claim.GetMachine() != "" {

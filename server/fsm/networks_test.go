@@ -73,22 +73,6 @@ func TestCompletedNetwork(t *testing.T) {
 	is("another gateway", want)
 }
 
-// TestNetworkOfLevel1 applies networks as a cluster of level 1 always has.
-func TestNetworkOfLevel1(t *testing.T) {
-	w := newWorld(t)
-	c := initCommand()
-	c.GetInitCluster().Cluster.FeatureLevel = 1
-	w.must(c)
-	full := &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24", Provider: "local", Gateway: "10.9.0.1", HttpProxy: "http://10.9.0.1:3142"}
-	w.must(put(written(full)))
-	w.refuse(errs.Invalid, put(written(&provisionrv1.NetworkSpec{Provider: "local"})))
-	bare := &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24", Provider: "local"}
-	w.must(put(written(bare)))
-	if n := w.store.Read().Network("lan"); !proto.Equal(n.GetSpec(), bare) || n.GetWritten() != nil || n.GetMetadata().GetGeneration() != 2 {
-		t.Errorf("level 1 made it %v", n)
-	}
-}
-
 // TestProviderMoves refuses a change by which machines would be looked for where they are not.
 func TestProviderMoves(t *testing.T) {
 	w := initialised(t)

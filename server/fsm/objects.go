@@ -43,7 +43,7 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 	if len(objects) > maxApply {
 		return errs.New(errs.Exhausted, "%d objects in one request: the most is %d", len(objects), maxApply)
 	}
-	if a.level() >= levelWhole {
+	if a.FeatureLevel() >= state.LevelWholeRequest {
 		objects = a.sized(objects)
 		a.letGo(objects)
 	}
@@ -175,8 +175,7 @@ func (a *applier) checkReferences(objects []*provisionrv1.Object) *errs.Error {
 		if provider := state.ProviderName(p); a.Provider(provider) == nil {
 			return errs.New(errs.Invalid, "pool %s names provider %s, which does not exist", name, clip(provider, maxName))
 		}
-		// Below level 3 members of the version before do not know the field: what they take, all must.
-		if vpn := p.GetSpec().GetVpn(); vpn != nil && a.level() >= 3 && a.Vpn(vpn.GetName()) == nil {
+		if vpn := p.GetSpec().GetVpn(); vpn != nil && a.Vpn(vpn.GetName()) == nil {
 			return errs.New(errs.Invalid, "pool %s names vpn %s, which does not exist", name, clip(vpn.GetName(), maxName))
 		}
 		network := a.NetworkOf(p)

@@ -48,10 +48,8 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 			return err
 		}
 	}
-	if a.NamesLevel() {
-		if err := a.checkPoolNames(pool); err != nil {
-			return err
-		}
+	if err := a.checkPoolNames(pool); err != nil {
+		return err
 	}
 	if present == nil && count(a.Pools(), maxObjects) >= maxObjects {
 		return errs.New(errs.Exhausted, "there are %d pools: no more are kept", maxObjects)

@@ -72,7 +72,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 // telling notes, before a machine is written, whether what its name says of it is about to change.
 func (a *applier) telling(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
-	if a.NamesLevel() && a.Slot(m.GetSpec().GetSlot()).GetHolder() == id && !dnszone.SameFacts(a.Machine(id), m) {
+	if a.Slot(m.GetSpec().GetSlot()).GetHolder() == id && !dnszone.SameFacts(a.Machine(id), m) {
 		a.names = true
 	}
 }

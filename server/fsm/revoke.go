@@ -12,9 +12,6 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// levelRevoke is the feature level that has revocations.
-const levelRevoke = 5
-
 // revoke takes the trust from a certificate or a key. Again is no error.
 func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	id := wanted.GetId()
@@ -43,7 +40,7 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 // revokeServer refuses the certificates of a server that is removed: it can make itself new ones as long as the authority is trusted
 // whose key it knows.
 func (a *applier) revokeServer(m *provisionrv1.Member) *errs.Error {
-	if m.GetKeyFingerprint() == "" || a.level() < levelRevoke {
+	if m.GetKeyFingerprint() == "" || a.FeatureLevel() < state.LevelRevocations {
 		return nil
 	}
 	return a.revoke(&raftlogv1.Revocation{Id: state.RevokedKey(m.GetKeyFingerprint()), Subject: "server/" + m.GetMetadata().GetName()})

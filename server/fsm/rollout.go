@@ -22,7 +22,7 @@ const maxRevisions = 20
 func (a *applier) roll(present, pool *provisionrv1.Pool, leaver uint32) {
 	pool.Rollout = present.GetRollout()
 	generation := pool.GetMetadata().GetGeneration()
-	if a.level() < state.LevelProven || present.GetMetadata().GetGeneration() == generation {
+	if a.FeatureLevel() < state.LevelProven || present.GetMetadata().GetGeneration() == generation {
 		return
 	}
 	r := &provisionrv1.Rollout{Settled: generation, Members: pool.GetSpec().GetSize(), Since: a.now}

@@ -63,10 +63,7 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 		return inUse("secret", name, "pool "+p.GetMetadata().GetName()).WithHint("take it out of the pool's files and templates first")
 	}
 	for z := range a.ZonesWithSecret(name) {
-		// Members of the version before do not know of these.
-		if a.NamesLevel() {
-			return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")
-		}
+		return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")
 	}
 	a.Delete(secret)
 	// What is left counts on for a secret of the same name. The oldest such rest goes when there are too many.
@@ -84,11 +81,6 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 
 // reseal replaces ciphertexts by those that another data key made of the same values.
 func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secret) *errs.Error {
-	if len(secrets) > 0 {
-		if err := a.least(3, "a secret"); err != nil {
-			return err
-		}
-	}
 	for _, wanted := range secrets {
 		name := clip(wanted.GetMetadata().GetName(), maxName)
 		present := a.Secret(name)

@@ -54,7 +54,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	var leaving []string
 	for number := range state.FinalNumbers(present) {
 		// Members of older versions write the event without names.
-		if a.level() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
+		if a.FeatureLevel() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
 			leaving = append(leaving, slotName(name, number))
 		}
 	}

@@ -44,9 +44,6 @@ func checkRoutes(what string, own netip.Prefix, routes []string) *errs.Error {
 }
 
 func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
-	if err := a.least(3, "a vpn"); err != nil {
-		return err
-	}
 	name := wanted.GetMetadata().GetName()
 	present := a.Vpn(name)
 	what, m, err := a.merge("vpn", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
@@ -174,9 +171,6 @@ func (a *applier) freeVpnAddress(v *provisionrv1.Vpn) (string, *errs.Error) {
 }
 
 func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.Error {
-	if err := a.least(3, "a vpn peer"); err != nil {
-		return err
-	}
 	name, spec := wanted.GetMetadata().GetName(), wanted.GetSpec()
 	present := a.VpnPeer(name)
 	what, m, err := a.merge("vpn peer", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(spec, present.GetSpec()))

@@ -178,22 +178,6 @@ func TestVpnWaiting(t *testing.T) {
 	}
 }
 
-// TestVpnOfAnOldProposer: a leader of the version before does not know what it lets in; what it takes, all must.
-func TestVpnOfAnOldProposer(t *testing.T) {
-	w := newWorld(t)
-	begin := initCommand()
-	begin.GetInitCluster().Cluster.FeatureLevel = 2
-	w.must(begin)
-	w.must(put(vpnPool("a", 1, "v")))
-	w.serving("m-1", "a", 1)
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: 3}}})
-	w.must(facts("m-1", 1))
-	w.must(put(vpn("v", "10.90.0.0/29")))
-	if w.vpnAddress("m-1") != "10.90.0.1" {
-		t.Errorf("once there is the vpn, the machine has %q", w.vpnAddress("m-1"))
-	}
-}
-
 // Whatever joins, leaves and goes in whatever order, an address within a Vpn has one owner.
 func TestVpnAddressesAreUnique(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

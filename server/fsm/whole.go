@@ -10,13 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// levelWhole is the feature level from which on a request is judged by the state that all of its objects lead to. Below it each
-// object is compared with the state as those before it have left it.
-const levelWhole = 5
-
-// judge runs a check of one object against others: at once, or from [levelWhole] on when all of the request are written.
+// judge runs a check of one object against others: at once, or from [state.LevelWholeRequest] on when all of the request are written.
 func (a *applier) judge(check func() *errs.Error) *errs.Error {
-	if a.level() < levelWhole {
+	if a.FeatureLevel() < state.LevelWholeRequest {
 		return check()
 	}
 	a.checks = append(a.checks, check)
@@ -46,11 +42,9 @@ func (a *applier) letGo(objects []*provisionrv1.Object) {
 			continue
 		}
 		a.releaseNames(present, pool)
-		after := &provisionrv1.Pool{Spec: pool.GetSpec()}
-		if size := pool.GetSpec().GetSize(); a.level() >= state.LevelProven {
-			after.Rollout = &provisionrv1.Rollout{Members: size}
-			after.Rollout.Away, after.Rollout.Top = a.leave(present, size, size, 0)
-		}
+		size := pool.GetSpec().GetSize()
+		after := &provisionrv1.Pool{Spec: pool.GetSpec(), Rollout: &provisionrv1.Rollout{Members: size}}
+		after.Rollout.Away, after.Rollout.Top = a.leave(present, size, size, 0)
 		a.dropSlots(present, func(number uint32) bool { return !state.Stays(after, number) })
 	}
 }

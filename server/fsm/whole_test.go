@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // TestMovesInOneRequest: what moves from one object to another of the same request does so in whatever order they are given.
@@ -63,7 +64,7 @@ func TestConflictAfterAll(t *testing.T) {
 func TestOldLogsMeanTheSame(t *testing.T) {
 	w := newWorld(t)
 	first := initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = levelWhole - 1
+	first.GetInitCluster().Cluster.FeatureLevel = state.LevelWholeRequest - 1
 	w.must(first)
 	w.must(put(pool("a", 0, "shop"), pool("b", 0)))
 	w.refuse(errs.Conflict, put(pool("b", 0, "shop"), pool("a", 0)))
@@ -84,7 +85,7 @@ func TestSizeNotGiven(t *testing.T) {
 			t.Errorf("%v, want size %d", s, want)
 		}
 	}
-	if Needs(unsized("a")) != levelWhole {
+	if Needs(unsized("a")) != state.LevelWholeRequest {
 		t.Error("members of the version before would take it for 0")
 	}
 	w.must(unsized("a"))

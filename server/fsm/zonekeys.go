@@ -152,11 +152,6 @@ func (a *applier) removeZoneKey(name string) *errs.Error {
 
 // resealZoneKeys replaces the ciphertexts of zone keys by those that another data key made of the same keys.
 func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provisionrv1.ZoneKey) *errs.Error {
-	if len(zoneKeys) > 0 {
-		if err := a.least(state.LevelNames, "a zone key"); err != nil {
-			return err
-		}
-	}
 	for _, wanted := range zoneKeys {
 		name := clip(safeKey(wanted.GetMetadata().GetName()), 2*maxFullName)
 		present := a.ZoneKey(name)

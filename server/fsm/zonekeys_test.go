@@ -116,23 +116,6 @@ func TestZoneKeyRefused(t *testing.T) {
 	w.refuse(errs.Conflict, putZoneKey(same))
 }
 
-func TestZoneKeysBelowTheirLevel(t *testing.T) {
-	w := newWorld(t)
-	c := initCommand()
-	c.GetInitCluster().Cluster.FeatureLevel = state.LevelNames - 1
-	w.must(c)
-	w.refuse(errs.Unsupported, putZoneKey(zoneKey(origin, 7, state.KeyActive)))
-	w.refuse(errs.Unsupported, removeZoneKey(origin+"/7"))
-	reseal := putKey(2, 1, 2)
-	reseal.GetPutSealedKey().ZoneKeys = []*provisionrv1.ZoneKey{zoneKey(origin, 7, state.KeyActive)}
-	w.refuse(errs.Unsupported, reseal)
-	for _, c := range []*raftlogv1.Command{putZoneKey(nil), removeZoneKey("x"), reseal} {
-		if Needs(c) != state.LevelNames {
-			t.Errorf("%v needs level %d", c, Needs(c))
-		}
-	}
-}
-
 func TestSigningAgain(t *testing.T) {
 	w := initialised(t)
 	w.must(putKey(1, 1, 1))
@@ -184,20 +167,6 @@ func TestSecretOfATransferKey(t *testing.T) {
 	w.must(put(o))
 	w.refuse(errs.Conflict, remove("secrets", "tsig"))
 	w.must(put(zone("default", origin)))
-	w.must(remove("secrets", "tsig"))
-}
-
-// Below their level transfer keys hold no secret: members of the version before do not know of them.
-func TestSecretOfATransferKeyBelowItsLevel(t *testing.T) {
-	w := newWorld(t)
-	c := initCommand()
-	c.GetInitCluster().Cluster.FeatureLevel = state.LevelNames - 1
-	w.must(c)
-	w.must(putKey(1, 1, 1))
-	w.must(putSecret(secret("tsig", 1, 1, "one")))
-	o := zone("default", origin)
-	o.GetZone().Spec.Transfer = &provisionrv1.ZoneTransfer{Keys: []*provisionrv1.TransferKey{{Name: "ns2", Secret: "tsig"}}}
-	w.must(put(o))
 	w.must(remove("secrets", "tsig"))
 }
 

@@ -41,7 +41,7 @@ func crowd(t testing.TB, change func(*provisionrv1.Machine)) reconcile.View {
 	const pools, size = 10, 1000
 	store := state.New()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: 2})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
 	tx.Put(&provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/8", Provider: "local"}})
 	view := reconcile.View{
 		Presence: map[string]reconcile.Presence{}, Ensured: map[string]uint64{"local": 1}, DownSince: map[string]time.Time{},

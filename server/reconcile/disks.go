@@ -29,7 +29,7 @@ func (p *planner) diskless(m *provisionrv1.Machine) string {
 	if len(state.KeptDisks(m.GetSpec().GetHardware())) == 0 {
 		return ""
 	}
-	if p.Snapshot.Cluster().GetFeatureLevel() < state.LevelDisks {
+	if p.Snapshot.FeatureLevel() < state.LevelDisks {
 		return "disks are kept once all servers are upgraded"
 	}
 	if other := p.Snapshot.DiskHolder(m); other != nil {

@@ -167,7 +167,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
 	case !assigned:
 		set.Address = address.String()
-		set.Address6 = address6(c.Store.Read(), instance)
+		set.Address6 = address6(instance)
 	}
 	// An answer is remembered by the provider's id, so there is always one.
 	set.ProviderId = cmp.Or(instance.ProviderID, a.Machine)

@@ -21,9 +21,6 @@ const (
 // its own proofs.
 var nameProofs = []string{"dns.forward", "dns.reverse"}
 
-// manages says whether all members understand heirs, notices and second addresses.
-func manages(s *state.Snapshot) bool { return s.Cluster().GetFeatureLevel() >= 2 }
-
 // slot is an index of a pool as it is now.
 type slot struct {
 	// holder has the name, heir is to have it; nil where there is none.
@@ -48,7 +45,7 @@ func (s *slot) living() bool {
 
 // succession says why the holder of a slot is to be replaced by an heir, if it is.
 func (p *planner) succession(b *budget, s *slot) {
-	if s.holder == nil || !p.manages || alone(b.pool, s.holder) {
+	if s.holder == nil || alone(b.pool, s.holder) {
 		return
 	}
 	if notice := s.holder.GetStatus().GetNotice(); notice != nil && b.safety.repair {
@@ -212,7 +209,7 @@ func (b *budget) succeed(p *planner, s *slot, limit int) {
 func (p *planner) notice(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[m.GetMetadata().GetName()]
-	if !listing.Known || !listed || !live(instance) || !p.manages || sameNotice(instance.Notice, m.GetStatus().GetNotice()) {
+	if !listing.Known || !listed || !live(instance) || sameNotice(instance.Notice, m.GetStatus().GetNotice()) {
 		return
 	}
 	p.add(Action{Op: Notice, Machine: m.GetMetadata().GetName(), Notice: instance.Notice})

@@ -6,7 +6,6 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // duplicated says that a machine has an instance that lives, and others.
@@ -42,7 +41,7 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	set := setPhase(m, status.GetPhase(), status.GetReason(), time.Time{})
 	set.Deadline, set.ProviderId = status.GetDeadline(), instance.ProviderID
 	if !p.Snapshot.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() && instance.Address.IsValid() {
-		set.Address, set.Address6 = instance.Address.Unmap().String(), address6(p.Snapshot, instance)
+		set.Address, set.Address6 = instance.Address.Unmap().String(), address6(instance)
 	}
 	p.add(Action{Op: Identify, Machine: id, ProviderID: instance.ProviderID, Phase: set})
 }
@@ -59,9 +58,9 @@ func called(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetBootStage() != "" || m.GetStatus().GetKeyFingerprint() != ""
 }
 
-// address6 is the IPv6 address of an instance beside an IPv4 one, as far as the cluster keeps such.
-func address6(s *state.Snapshot, i provider.Instance) string {
-	if !i.Address6.IsValid() || !manages(s) {
+// address6 is the IPv6 address of an instance beside an IPv4 one.
+func address6(i provider.Instance) string {
+	if !i.Address6.IsValid() {
 		return ""
 	}
 	return i.Address6.String()

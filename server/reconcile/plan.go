@@ -22,8 +22,8 @@ func Plan(v View, now time.Time) []Action {
 
 // plan also returns when the plan changes by the passing of time alone; zero means never.
 func plan(v View, now time.Time) ([]Action, time.Time) {
-	p := &planner{View: v, now: now, manages: manages(v.Snapshot),
-		tells: v.Snapshot.Cluster().GetFeatureLevel() >= state.LevelProven, ahead: map[string]int{}, busy: map[string]bool{}, works: v.Snapshot.Works()}
+	p := &planner{View: v, now: now,
+		tells: v.Snapshot.FeatureLevel() >= state.LevelProven, ahead: map[string]int{}, busy: map[string]bool{}, works: v.Snapshot.Works()}
 	p.networks()
 	p.firewalls()
 	p.countAhead()
@@ -47,8 +47,6 @@ type planner struct {
 	now     time.Time
 	actions []Action
 	wake    time.Time
-	// manages says that there may be heirs and notices.
-	manages bool
 	// tells says that the records have which generation was proven, and that there are turns.
 	tells bool
 	// holders and heirs are those of the slots of the pool that is being planned, by machine id; peers counts the holders that

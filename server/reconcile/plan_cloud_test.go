@@ -188,13 +188,8 @@ func TestPlanForClouds(t *testing.T) {
 		"heirs within the budget": {noticed(noticed(newScene(2, nil), 1, spot), 2, spot), []string{"create heir of web-1",
 			"say RepairHeld: the end of more machines is announced than max_unavailable (1) allows to replace at once: the others wait"}},
 		"no heir for who does not repair": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, spot), nil},
-		"no heir in an old cluster": {func() *scene {
-			s := noticed(newScene(1, nil), 1, spot)
-			s.tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: 1})
-			return s
-		}(), nil},
-		"heir begins":  {noticed(newScene(1, nil), 1, spot).heir(1, pending, nil), []string{"begin m-web-1-heir"}},
-		"heir is late": {noticed(newScene(1, nil), 1, spot).heir(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-heir to failed: no sign of life within the boot deadline"}},
+		"heir begins":                     {noticed(newScene(1, nil), 1, spot).heir(1, pending, nil), []string{"begin m-web-1-heir"}},
+		"heir is late":                    {noticed(newScene(1, nil), 1, spot).heir(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-heir to failed: no sign of life within the boot deadline"}},
 		"heir is never ready": {noticed(newScene(1, nil), 1, spot).heir(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).
 			evidence(1, "clock", proven), nil},
 		"heir lacks a proof": {noticed(newScene(1, nil), 1, spot).heir(1, converging, nil).evidence(1, "clock", refuted), nil},

@@ -53,7 +53,7 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	if pool.Spec.Hardware != nil {
 		pool.Metadata.Generation++
 	}
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: 2})
+	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
 	s.tx.Put(pool)
 	for i := range size {
 		s.slot(i+1, "", "")

@@ -17,8 +17,6 @@ import (
 const (
 	// RebootDeadline is how long a machine may take to boot again.
 	RebootDeadline = 10 * time.Minute
-	// rebootLevel is the feature level from which on there are reboots.
-	rebootLevel = 3
 	// askGrace is how long the member that committed a reboot has to ask for it, and askAgain the time between later
 	// questions: the machine needs some to go down.
 	askGrace = 15 * time.Second
@@ -85,7 +83,7 @@ func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
 	switch {
-	case why == "" || b.of(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated" || p.Snapshot.Cluster().GetFeatureLevel() < rebootLevel:
+	case why == "" || b.of(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
 	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.settled(m):
 	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(rebootRest))):
 	default:

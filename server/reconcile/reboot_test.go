@@ -34,7 +34,7 @@ func coordinated(p *provisionrv1.Pool) {
 // newRebootScene is a scene of a cluster that knows reboots.
 func newRebootScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	s := newScene(size, change)
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: 3})
+	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
 	return s
 }
 

@@ -123,11 +123,8 @@ func TestFacts(t *testing.T) {
 		return m.log.store.Read().Machine(a.id).GetStatus().GetFacts()
 	}
 	facts := &agentv1.Facts{OsRelease: "Debian", Kernel: "6.1", SshHostKeys: []string{"ssh-ed25519 AAAA"}, Cpus: 2, RebootRequired: strings.Repeat("x", 999)}
-	if got := report(1, facts); got != nil {
-		t.Errorf("at level 1: %v", got)
-	}
-	m.log.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
-	// What was said before is kept, and committed with the next report.
+	report(1, facts)
+	// A report without facts keeps the earlier ones.
 	got := report(2, nil)
 	if got.GetOsRelease() != "Debian" || got.GetCpus() != 2 || len(got.GetSshHostKeys()) != 1 || len(got.GetRebootRequired()) != maxFact {
 		t.Errorf("facts %v", got)

@@ -152,7 +152,7 @@ func (v *view) compile(machineID string) (*Compiled, error) {
 
 // waits says whether a machine must not interrupt what it serves without a turn.
 func (v *view) waits(m *provisionrv1.Machine) bool {
-	return v.s.Cluster().GetFeatureLevel() >= state.LevelProven && state.Served(m) && m.GetStatus().GetTurn() == nil &&
+	return v.s.FeatureLevel() >= state.LevelProven && state.Served(m) && m.GetStatus().GetTurn() == nil &&
 		!state.AtOnce(v.s.Pool(m.GetSpec().GetPool()), m)
 }
 

@@ -210,11 +210,6 @@ func BenchmarkCompile(b *testing.B) {
 // TestHeir gives an heir its own address under the slot's name, while its peers see the holder alone.
 func TestHeir(t *testing.T) {
 	l := newLog(t)
-	store := l.store.Read()
-	if store.Cluster().GetFeatureLevel() < 2 {
-		l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: leveled(store.Member("s1"), 2)}}})
-		l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: 2}}})
-	}
 	l.must(t, apply(poolObject("duo", &provisionrv1.PoolSpec{Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
 	create := func(id string, index uint32, heir bool) {
 		l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
@@ -242,12 +237,6 @@ func TestHeir(t *testing.T) {
 	if compiled(t, l, "m-heir").Hash() == heir.Hash() {
 		t.Error("the heir does not learn that it has the name")
 	}
-}
-
-func leveled(m *provisionrv1.Member, level uint32) *provisionrv1.Member {
-	m = proto.CloneOf(m)
-	m.FeatureLevel = level
-	return m
 }
 
 func compiled(t testing.TB, l *log, id string) *Compiled {

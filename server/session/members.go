@@ -52,7 +52,7 @@ func (v *view) chunks(pool string) ([]part, error) {
 		}
 		m := v.s.Machine(slot.GetHolder())
 		member := v.member(slot, m)
-		member.Leaving = !state.IsMember(of, slot.GetIndex()) && v.s.Cluster().GetFeatureLevel() >= state.LevelProven
+		member.Leaving = !state.IsMember(of, slot.GetIndex()) && v.s.FeatureLevel() >= state.LevelProven
 		chunk.Members = append(chunk.Members, member)
 		if dnszone.Ready(m) {
 			ready.Members = append(ready.Members, &agentv1.Member{Index: slot.GetIndex()})

@@ -54,9 +54,6 @@ type report struct {
 	facts *provisionrv1.Facts
 }
 
-// factsLevel is the feature level from which on facts are kept.
-const factsLevel = 3
-
 type proofKey struct{ machine, assumption string }
 
 // add merges a report of an agent.
@@ -221,12 +218,11 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		c.Proofs = append(c.Proofs, p)
 	}
 	snapshot := h.cfg.State.Read()
-	if snapshot.Cluster().GetFeatureLevel() < state.LevelProven {
+	if snapshot.FeatureLevel() < state.LevelProven {
 		c.Agent = proto.CloneOf(c.Agent)
 		c.Agent.ProvenHash, c.Agent.Interrupts, c.Agent.TakesTurns, c.Agent.Failed = nil, nil, false, false
 	}
-	if r.facts != nil && snapshot.Cluster().GetFeatureLevel() >= factsLevel &&
-		!proto.Equal(r.facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) && h.knows.allow(s.machine) {
+	if r.facts != nil && !proto.Equal(r.facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) && h.knows.allow(s.machine) {
 		c.Facts = r.facts
 	}
 	if r.dropped > 0 {

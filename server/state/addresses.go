@@ -139,11 +139,8 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 
 // HolderElsewhere returns the machine that has an address in another routing domain, if there is one but the machine itself.
 // A provider may report an address outside the range of its network, which another network's machine has; yet an address has
-// one pointer. Level 1 did not look.
+// one pointer.
 func (s *Snapshot) HolderElsewhere(network, address, machine string) string {
-	if s.Cluster().GetFeatureLevel() < 2 {
-		return ""
-	}
 	domains := func(yield func(string) bool) {
 		for n := range s.Networks() {
 			if !yield(n.GetMetadata().GetName()) {

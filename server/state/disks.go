@@ -2,9 +2,6 @@ package state
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// LevelDisks is the feature level from which on disks that are kept belong to their slot.
-const LevelDisks = 5
-
 // KeptDisks returns the numbers in hardware.disks, from 1, of the disks that are kept.
 func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 	for n, d := range h.GetDisks() {

@@ -47,7 +47,7 @@ func kindOf(p *provisionrv1.Provider) string {
 // MachinesAt counts the machines of a provider that are not gone; from feature level 5 on without those that it was never
 // asked for, which wait until it can be.
 func MachinesAt(s *Snapshot, provider string) (n int) {
-	unasked := s.Cluster().GetFeatureLevel() < 5
+	unasked := s.FeatureLevel() < LevelLostMachines
 	for m := range s.Machines() {
 		if m.GetSpec().GetProvider() == provider && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE &&
 			(unasked || m.GetStatus().GetAttempt() > 0) {

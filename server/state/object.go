@@ -103,25 +103,16 @@ const (
 	OwnerMember = "server"
 )
 
-// LevelNames is the feature level from which on pools have records and endpoints, names more than one label, and records
-// the facts of machines.
-const LevelNames = 4
-
-// NamesLevel reports whether the cluster is at [LevelNames].
-func (s *Snapshot) NamesLevel() bool { return s.Cluster().GetFeatureLevel() >= LevelNames }
-
 // PoolNames yields the names that a pool has for itself in its zone: its own, its aliases, and those of its endpoints and
 // records. Those of its slots are the slots'.
 func (s *Snapshot) PoolNames(p *provisionrv1.Pool) iter.Seq[NameOwner] {
 	zone, pool := s.ZoneName(p), p.GetMetadata().GetName()
 	names := slices.Concat([]string{pool}, p.GetSpec().GetAliases())
-	if len(p.GetSpec().GetEndpoints())+len(p.GetSpec().GetRecords()) > 0 && s.NamesLevel() {
-		for _, e := range p.GetSpec().GetEndpoints() {
-			names = append(names, EndpointName(pool, e))
-		}
-		for _, r := range p.GetSpec().GetRecords() {
-			names = append(names, r.GetName())
-		}
+	for _, e := range p.GetSpec().GetEndpoints() {
+		names = append(names, EndpointName(pool, e))
+	}
+	for _, r := range p.GetSpec().GetRecords() {
+		names = append(names, r.GetName())
 	}
 	return func(yield func(NameOwner) bool) {
 		for _, name := range names {

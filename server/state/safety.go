@@ -13,7 +13,7 @@ func MaxUnavailable(p *provisionrv1.Pool) int {
 // Away counts the machines of a pool that are out of service beside one of them: those that do not serve, and those that may
 // interrupt what they serve. What a pool is only growing by is not missed yet; below [LevelProven] that is not known.
 func (s *Snapshot) Away(p *provisionrv1.Pool, beside string) int {
-	away, known := 0, s.Cluster().GetFeatureLevel() >= LevelProven
+	away, known := 0, s.FeatureLevel() >= LevelProven
 	for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
 		status := s.Machine(slot.GetHolder()).GetStatus()
 		switch {

@@ -21,9 +21,6 @@ func PhaseName(p provisionrv1.Phase) string {
 	return strings.ToLower(strings.TrimPrefix(p.String(), "PHASE_"))
 }
 
-// LevelProven is the feature level from which on machines have the generation that was proven on them.
-const LevelProven = 5
-
 // Proven says whether the present generation of its pool is true on a machine: it is ready, its agent had converged to all that
 // the generation asks of it, and every assumption was proven after that. The leader finds it so and records it; no other
 // meaning of a ready pool or a finished change exists. Below [LevelProven] there is only the agent's own word.
@@ -32,7 +29,7 @@ func Proven(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	if status.GetPhase() != provisionrv1.Phase_PHASE_READY {
 		return false
 	}
-	if s.Cluster().GetFeatureLevel() < LevelProven {
+	if s.FeatureLevel() < LevelProven {
 		return status.GetAgent().GetConverged() && status.GetAgent().GetPoolGeneration() == generation
 	}
 	return status.GetProvenGeneration() == generation

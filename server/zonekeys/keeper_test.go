@@ -10,13 +10,12 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/dnssec"
 	"github.com/provisionr/provisionr/internal/errs"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/fsm"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 func TestFirstKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, fsm.Level)
+		w := newWorld(t)
 		stop := w.keep()
 		time.Sleep(time.Minute)
 		if n := len(w.keys(domain, state.KeyActive)); n != 0 {
@@ -37,30 +36,13 @@ func TestFirstKeys(t *testing.T) {
 	})
 }
 
-func TestNoKeysBelowTheirLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, state.LevelNames-1)
-		stop := w.keep()
-		// Members of the version before keep what they do not know.
-		w.sign("presigned")
-		time.Sleep(time.Minute)
-		if got := w.states(domain); got != "" {
-			t.Fatalf("keys %s", got)
-		}
-		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelNames}}})
-		time.Sleep(2 * pause)
-		w.only(domain, state.KeyActive)
-		stop()
-	})
-}
-
 // For weeks: signatures that are made before they are asked for are never older than an hour, the others never too old to be
 // made so.
 func TestSigningTimes(t *testing.T) {
 	for mode, most := range map[string]time.Duration{"presigned": dnssec.Tick, "online": dnssec.Interval} {
 		t.Run(mode, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, fsm.Level)
+				w := newWorld(t)
 				w.sign(mode)
 				stop := w.keep()
 				time.Sleep(2 * pause)
@@ -83,7 +65,7 @@ func TestSigningTimes(t *testing.T) {
 
 func TestClockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, fsm.Level)
+		w := newWorld(t)
 		w.sign("presigned")
 		offset := time.Duration(0)
 		w.keeper.cfg.Now = func() time.Time { return time.Now().Add(offset) }
@@ -110,7 +92,7 @@ func TestClockSetBack(t *testing.T) {
 
 func TestRollover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, fsm.Level)
+		w := newWorld(t)
 		if _, err := w.keeper.Roll(w.store.Read(), domain); !errs.Is(err, errs.NotFound) {
 			t.Fatalf("roll of an unsigned zone: %v", err)
 		}
@@ -189,7 +171,7 @@ func (w *world) next(tag uint32) string {
 // Turned off and on again within two days a zone has its key, later another one.
 func TestUnsignedZones(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, fsm.Level)
+		w := newWorld(t)
 		w.sign("presigned")
 		stop := w.keep()
 		time.Sleep(2 * pause)
@@ -216,7 +198,7 @@ func TestUnsignedZones(t *testing.T) {
 // What cannot be committed is tried again.
 func TestKeepGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, fsm.Level)
+		w := newWorld(t)
 		w.sign("online")
 		failing := 3
 		w.keeper.cfg.Put = func(ctx context.Context, c *raftlogv1.Command) error {
@@ -236,7 +218,7 @@ func TestKeepGoesOn(t *testing.T) {
 }
 
 func TestListTellsNothingPrivate(t *testing.T) {
-	w := newWorld(t, fsm.Level)
+	w := newWorld(t)
 	w.sign("presigned")
 	if err := w.keeper.carryOut(t.Context(), planOf(w.store.Read(), time.Now(), map[string]time.Time{}), time.Now()); err != nil {
 		t.Fatal(err)
@@ -253,7 +235,7 @@ func TestListTellsNothingPrivate(t *testing.T) {
 
 // Signatures come before first keys, one failure keeps nothing else away, and the end of ctx everything.
 func TestCarryOutGoesOn(t *testing.T) {
-	w := newWorld(t, fsm.Level)
+	w := newWorld(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var got []string
 	w.keeper.cfg.Put = func(_ context.Context, c *raftlogv1.Command) error {

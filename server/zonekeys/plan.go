@@ -41,9 +41,6 @@ func (p *plan) at(t time.Time) {
 // planOf decides what the keys need at a time. Unsigned has since when an origin with keys was seen not to be signed; it is
 // brought up to date.
 func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p plan) {
-	if !s.NamesLevel() {
-		return p
-	}
 	signed := map[string]dnszone.SignedZone{}
 	for _, z := range dnszone.Signed(s) {
 		signed[z.Origin] = z

@@ -27,7 +27,7 @@ type signer struct {
 
 // Mode implements dnszone.Signing: a zone without an active key is not signed.
 func (k *Keeper) Mode(s *state.Snapshot, origin string, wanted zone.Signing) zone.Signing {
-	if !s.NamesLevel() || s.ActiveZoneKey(plain(origin)) == nil {
+	if s.ActiveZoneKey(plain(origin)) == nil {
 		return zone.Unsigned
 	}
 	return wanted

@@ -13,13 +13,12 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
-	"github.com/provisionr/provisionr/server/fsm"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 func signed(t *testing.T, mode string) *world {
 	t.Helper()
-	w := newWorld(t, fsm.Level)
+	w := newWorld(t)
 	w.sign(mode)
 	w.step()
 	return w
@@ -118,7 +117,7 @@ func TestSignerIsRemembered(t *testing.T) {
 }
 
 func TestMode(t *testing.T) {
-	w := newWorld(t, fsm.Level)
+	w := newWorld(t)
 	w.sign("presigned")
 	if m := w.keeper.Mode(w.store.Read(), domain, zone.Presigned); m != zone.Unsigned {
 		t.Errorf("mode %v without a key", m)
@@ -171,7 +170,7 @@ func TestFollow(t *testing.T) {
 const tsigSecret = "bXkgdmVyeSBsb25nIHNoYXJlZCBzZWNyZXQgb2YgMzI="
 
 func TestPolicy(t *testing.T) {
-	w := newWorld(t, fsm.Level)
+	w := newWorld(t)
 	if p := w.keeper.Policy(domain + "."); len(p.Keys) != 0 {
 		t.Fatalf("policy %v", p)
 	}
@@ -217,7 +216,7 @@ func TestPolicy(t *testing.T) {
 
 // What opens a secret may come to this member after the secret.
 func TestPolicyWaitsForTheDataKey(t *testing.T) {
-	w := newWorld(t, fsm.Level)
+	w := newWorld(t)
 	w.apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: domain, Transfer: &provisionrv1.ZoneTransfer{
 		Keys: []*provisionrv1.TransferKey{{Name: "ns2", Secret: "one"}}}}))
 	w.setSecret("one", tsigSecret)

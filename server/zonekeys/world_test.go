@@ -42,7 +42,7 @@ type world struct {
 	broken map[string]bool
 }
 
-func newWorld(t *testing.T, level uint32) *world {
+func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, store: state.New(), ring: seal.NewRing(), broken: map[string]bool{}}
 	w.fsm = fsm.New(w.store, fsm.Level, slog.New(slog.DiscardHandler))
@@ -51,7 +51,7 @@ func newWorld(t *testing.T, level uint32) *world {
 		t.Fatal(err)
 	}
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
-		Cluster: &provisionrv1.Cluster{Id: "c", Name: "test", FeatureLevel: level},
+		Cluster: &provisionrv1.Cluster{Id: "c", Name: "test", FeatureLevel: fsm.Level},
 		Objects: []*provisionrv1.Object{
 			{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
 				Metadata: &provisionrv1.Metadata{Name: "local"},

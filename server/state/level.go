@@ -1,0 +1,26 @@
+package state
+
+// BaseLevel is the feature level of the oldest supported release. Nothing at or below it is gated.
+//
+// Feature levels let members of two releases share one log. The leader raises the cluster's level once every member supports a
+// higher one; until then each entry must have the same effect on all of them. A new command or field needs only the proto option
+// since_level. A change to what an existing command does needs a constant below, compared with [Snapshot.FeatureLevel].
+const BaseLevel = 4
+
+// The feature levels at which behaviour changes.
+const (
+	// LevelProven records the generation proven on each machine, and rolls changes out in turns.
+	LevelProven = 5
+	// LevelDisks makes kept disks belong to the slot instead of the machine.
+	LevelDisks = 5
+	// LevelWholeRequest validates the objects of a request against their combined result instead of one by one, and lets a pool
+	// omit its size.
+	LevelWholeRequest = 5
+	// LevelRevocations revokes the key of a removed server.
+	LevelRevocations = 5
+	// LevelLostMachines lets a provider move while its only machines were never launched.
+	LevelLostMachines = 5
+)
+
+// FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
+func (s *Snapshot) FeatureLevel() uint32 { return max(BaseLevel, s.Cluster().GetFeatureLevel()) }
