@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/session"
+	serverdesired "github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -93,7 +93,7 @@ func usable(objects []*provisionrv1.Object) error {
 	}
 	store.Publish()
 	var all []error
-	var compiler session.Compiler
+	var compiler serverdesired.Compiler
 	for _, o := range objects {
 		if o.GetPool() == nil {
 			continue

@@ -8,11 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -40,22 +38,4 @@ func (s *Server) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObj
 		return nil, results[0].Err
 	}
 	return copied.Read(), nil
-}
-
-// newCompiler returns a compiler that knows the programs of this member.
-func (s *Server) newCompiler() *session.Compiler {
-	return &session.Compiler{Programs: s.agents.Helpers()}
-}
-
-// previews returns what machines are to be at a snapshot, for agents to compare with.
-func (s *Server) previews() func(*state.Snapshot, string) (*agentv1.Preview, error) {
-	compiler := s.newCompiler()
-	compiler.Newest = true
-	return func(snapshot *state.Snapshot, machineID string) (*agentv1.Preview, error) {
-		compiled, err := compiler.Compile(snapshot, machineID)
-		if err != nil {
-			return nil, err
-		}
-		return compiled.Preview(), nil
-	}
 }

@@ -34,7 +34,7 @@ func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, 
 }
 
 func (m membership) complete(status *provisionrv1.MemberStatus) {
-	_, machines := m.server.hub.LocalSessions()
+	_, machines := m.server.hub.Sessions()
 	status.Sessions = uint32(len(machines))
 	if cert, err := m.server.id.store.Certificate(); err == nil {
 		status.CertificateExpires = timestamppb.New(cert.Leaf.NotAfter)

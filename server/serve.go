@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/console"
+	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/notify"
@@ -113,8 +114,8 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	service, err := api.New(api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
-		Firewall: reconcile.FirewallOf, Future: s.future, Preview: s.previews(), AgentProgram: s.agents.Agent,
-		MayReboot: reconcile.MayReboot, RebootTimeout: reconcile.RebootDeadline, VpnNodes: session.VpnNodes,
+		Firewall: reconcile.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
+		MayReboot: reconcile.MayReboot, RebootTimeout: reconcile.RebootDeadline, VpnNodes: desired.VpnNodes,
 		Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
@@ -148,7 +149,7 @@ func (s *Server) bootHandler() (http.Handler, error) {
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	loop, err := reconcile.New(reconcile.Config{
 		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca,
-		Agents: s.fleet, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: s.newCompiler().DesiredHash, Logger: s.config.Logger.With("part", "reconcile"),
+		Agents: s.fleet, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {
 		return err

@@ -1,11 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -162,14 +165,43 @@ type API struct {
 	grpc    *grpc.Server
 }
 
-// New makes an API. The door must let JoinMethod through for new servers to join.
+// New returns an API. The door must let [JoinMethod] through, or new servers cannot join.
 func New(c Config) (*API, error) {
-	if c.Proposer == nil || c.Syncer == nil || c.State == nil || c.Door == nil || c.Authority == nil || c.Raft == nil ||
-		c.Archive == nil || c.Agents == nil || c.Consoles == nil || c.Records == nil || c.Logger == nil ||
-		c.Providers == nil || c.Seed == nil || c.Adoption == nil ||
-		c.Future == nil || c.Preview == nil || c.AgentProgram == nil || c.MayReboot == nil {
-		return nil, errs.New(errs.Internal, "cannot make API: a required field of its configuration is missing")
+	if missing := c.missing(); len(missing) > 0 {
+		return nil, errs.New(errs.Internal, "cannot create the API: its Config lacks %v", missing)
 	}
+	c.setDefaults()
+	chain, err := newChain(c.Door, c.Logger)
+	if err != nil {
+		return nil, err
+	}
+	// gRPC clients call the server and the REST gateway calls the loopback. Both share services and interceptors.
+	server := grpc.NewServer(grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream))
+	loopback, b := newLoopback(chain), newBase(c)
+	register(both{server, loopback}, b)
+	memberv1.RegisterJoinServiceServer(server, &joinService{base: b})
+	gateway, err := newGateway(loopback)
+	if err != nil {
+		return nil, err
+	}
+	a := &API{config: c, grpc: server}
+	a.handler = a.routes(gateway)
+	return a, nil
+}
+
+// missing returns the names of the required fields that are not set.
+func (c *Config) missing() []string {
+	unset := map[string]bool{
+		"Proposer": c.Proposer == nil, "Syncer": c.Syncer == nil, "State": c.State == nil, "Door": c.Door == nil,
+		"Authority": c.Authority == nil, "Raft": c.Raft == nil, "Archive": c.Archive == nil, "Agents": c.Agents == nil,
+		"Consoles": c.Consoles == nil, "Providers": c.Providers == nil, "Seed": c.Seed == nil, "Adoption": c.Adoption == nil,
+		"Future": c.Future == nil, "Preview": c.Preview == nil, "AgentProgram": c.AgentProgram == nil,
+		"MayReboot": c.MayReboot == nil, "Records": c.Records == nil, "Logger": c.Logger == nil,
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(unset)), func(field string) bool { return !unset[field] })
+}
+
+func (c *Config) setDefaults() {
 	if c.Boot == nil {
 		c.Boot = http.NotFoundHandler()
 	}
@@ -185,29 +217,7 @@ func New(c Config) (*API, error) {
 	if c.ZoneKeys == nil {
 		c.ZoneKeys = noZoneKeys{}
 	}
-	if c.RebootTimeout == 0 {
-		c.RebootTimeout = 10 * time.Minute
-	}
-	a := &API{config: c}
-	chain, err := newChain(c.Door, c.Logger)
-	if err != nil {
-		return nil, err
-	}
-	a.grpc = grpc.NewServer(
-		grpc.MaxRecvMsgSize(MaxRequest),
-		grpc.UnaryInterceptor(chain.unary),
-		grpc.StreamInterceptor(chain.stream),
-	)
-	local := newLoopback(chain)
-	b := newBase(c)
-	register(both{a.grpc, local}, b)
-	memberv1.RegisterJoinServiceServer(a.grpc, &joinService{base: b})
-	gateway, err := newGateway(local)
-	if err != nil {
-		return nil, err
-	}
-	a.handler = a.routes(gateway)
-	return a, nil
+	c.RebootTimeout = cmp.Or(c.RebootTimeout, 10*time.Minute)
 }
 
 func register(to grpc.ServiceRegistrar, b *base) {

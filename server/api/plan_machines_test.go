@@ -19,8 +19,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -42,11 +42,7 @@ func (c *cluster) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyOb
 }
 
 func preview(s *state.Snapshot, id string) (*agentv1.Preview, error) {
-	compiled, err := (&session.Compiler{Newest: true}).Compile(s, id)
-	if err != nil {
-		return nil, err
-	}
-	return compiled.Preview(), nil
+	return (&desired.Compiler{Newest: true}).Preview(s, id)
 }
 
 func (c *cluster) mayReboot(*state.Snapshot, *provisionrv1.Machine) error { return c.mayNotReboot }

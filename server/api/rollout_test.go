@@ -13,7 +13,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/session"
+	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -206,7 +206,7 @@ func TestSteerRollout(t *testing.T) {
 	}
 
 	waits := func(id string) bool {
-		compiled, err := session.Compile(c.store.Read(), id)
+		compiled, err := new(desired.Compiler).Compile(c.store.Read(), id)
 		c.ok(err)
 		return compiled.Desired.GetWait()
 	}

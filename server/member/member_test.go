@@ -108,19 +108,19 @@ func (*consensus) Status() *provisionrv1.MemberStatus {
 // sessions are those of one machine.
 type sessions struct{ verified string }
 
-func (*sessions) LocalSessions() (uint64, []string) { return 7, []string{"m-1", "m-2"} }
+func (*sessions) Sessions() (uint64, []string) { return 7, []string{"m-1", "m-2"} }
 
-func (*sessions) LocalExec(_ context.Context, _, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
+func (*sessions) Exec(_ context.Context, _, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
 	return send(&provisionrv1.ExecResponse{Machine: slot, Event: &provisionrv1.ExecResponse_Stdout{Stdout: []byte(req.GetCommand()[0])}})
 }
 
-func (s *sessions) LocalVerify(_ context.Context, id string) error {
+func (s *sessions) Verify(_ context.Context, id string) error {
 	s.verified = id
 	return nil
 }
 
-// LocalAsk answers with what was asked, and for how long.
-func (*sessions) LocalAsk(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+// Ask answers with what was asked, and for how long.
+func (*sessions) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	if id != "m-1" {
 		return nil, errs.New(errs.NotFound, "no session")
 	}

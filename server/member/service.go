@@ -29,11 +29,11 @@ type Consensus interface {
 // Sessions are the agents connected to this member. Unlike what callers of the API use, Exec, Verify and Ask reach only
 // them and never go on to another member.
 type Sessions interface {
-	// LocalSessions answers the ids of connected machines and a revision that changes with them, never 0.
-	LocalSessions() (revision uint64, machines []string)
-	LocalExec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
-	LocalVerify(ctx context.Context, machineID string) error
-	LocalAsk(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+	// Sessions answers the ids of connected machines and a revision that changes with them, never 0.
+	Sessions() (revision uint64, machines []string)
+	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
+	Verify(ctx context.Context, machineID string) error
+	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
 // Service answers MemberService.
@@ -130,7 +130,7 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 func (s *Service) Status(context.Context, *memberv1.StatusRequest) (*provisionrv1.MemberStatus, error) {
 	status := s.consensus.Status()
 	if s.sessions != nil {
-		_, machines := s.sessions.LocalSessions()
+		_, machines := s.sessions.Sessions()
 		status.Sessions = uint32(len(machines))
 	}
 	return status, nil
@@ -141,7 +141,7 @@ func (s *Service) Sessions(_ context.Context, req *memberv1.SessionsRequest) (*m
 	if s.sessions == nil {
 		return &memberv1.SessionsResponse{Revision: 1, Unchanged: req.GetRevision() == 1}, nil
 	}
-	revision, machines := s.sessions.LocalSessions()
+	revision, machines := s.sessions.Sessions()
 	if revision == req.GetRevision() {
 		return &memberv1.SessionsResponse{Revision: revision, Unchanged: true}, nil
 	}
@@ -153,7 +153,7 @@ func (s *Service) Exec(req *memberv1.ExecRequest, stream grpc.ServerStreamingSer
 	if s.sessions == nil {
 		return noSession(req.GetMachineId())
 	}
-	return s.sessions.LocalExec(stream.Context(), req.GetMachineId(), req.GetSlot(), req.GetExec(), stream.Send)
+	return s.sessions.Exec(stream.Context(), req.GetMachineId(), req.GetSlot(), req.GetExec(), stream.Send)
 }
 
 // Verify implements MemberService.
@@ -163,7 +163,7 @@ func (s *Service) Verify(ctx context.Context, req *memberv1.VerifyRequest) (*mem
 	}
 	ctx, cancel := within(ctx, req.GetTimeout())
 	defer cancel()
-	return &memberv1.VerifyResponse{}, s.sessions.LocalVerify(ctx, req.GetMachineId())
+	return &memberv1.VerifyResponse{}, s.sessions.Verify(ctx, req.GetMachineId())
 }
 
 // Ask implements MemberService.
@@ -173,7 +173,7 @@ func (s *Service) Ask(ctx context.Context, req *memberv1.AskRequest) (*agentv1.A
 	}
 	ctx, cancel := within(ctx, req.GetTimeout())
 	defer cancel()
-	return s.sessions.LocalAsk(ctx, req.GetMachineId(), req.GetAsk())
+	return s.sessions.Ask(ctx, req.GetMachineId(), req.GetAsk())
 }
 
 // within bounds ctx by what a request says, if it does.

@@ -51,7 +51,7 @@ func TestAsk(t *testing.T) {
 	ask := func(ctx context.Context, q *agentv1.Ask) (id string, done chan outcome) {
 		done = make(chan outcome, 1)
 		go func() {
-			got, err := m.LocalAsk(ctx, a.id, q)
+			got, err := m.Ask(ctx, a.id, q)
 			done <- outcome{got, err}
 		}()
 		return a.hear(isAsk).GetAsk().GetId(), done
@@ -183,4 +183,8 @@ func TestDesiredStateFollowsSecrets(t *testing.T) {
 		t.Error("a new revision is no new desired state")
 	}
 	m.eventually(t, "the secret has two revisions", func(s *state.Snapshot) bool { return s.Secret("db").GetRevision() == 2 })
+}
+
+func putMember(m *provisionrv1.Member) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
 }

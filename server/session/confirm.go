@@ -24,6 +24,7 @@ import (
 const (
 	// confirmPort is where an agent greets with its machine's id.
 	confirmPort = port.Greeting
+	sshPort     = port.SSH
 	// reachTimeout bounds one attempt to reach a port, greeting included.
 	reachTimeout = 3 * time.Second
 	// probeTimeout bounds the wait for a peer that tries for the server.
@@ -127,13 +128,13 @@ func greeting(from io.Reader) (string, error) {
 func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, probe *agentv1.Probe) []*agentv1.Reach {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	connected, _ := h.cfg.Peers.Connected()
+	connected, _ := h.cfg.Peers().Connected()
 	peers := peersOf(snapshot, m, connected)
 	attempts := make([][]*agentv1.Reach, len(peers))
 	var all sync.WaitGroup
 	for i, peer := range peers {
 		all.Go(func() {
-			answer, err := h.cfg.Peers.Ask(ctx, peer.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Probe{Probe: probe}})
+			answer, err := h.cfg.Peers().Ask(ctx, peer.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Probe{Probe: probe}})
 			if err != nil {
 				for _, port := range probe.GetPorts() {
 					attempts[i] = append(attempts[i], &agentv1.Reach{Port: port, Error: cut("the peer could not be asked: "+err.Error(), maxText)})

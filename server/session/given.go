@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -81,7 +80,7 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 	if err != nil {
 		return nil, err
 	}
-	allowed, err := compiled.secrets()
+	allowed, err := compiled.Secrets()
 	if err != nil {
 		return nil, err
 	}
@@ -106,23 +105,6 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 		values = append(values, value)
 	}
 	return values, nil
-}
-
-// secrets returns what the pool's component refers to: revisions by name.
-func (c *Compiled) secrets() (map[string]uint64, error) {
-	var pool agentv1.PoolComponent
-	for _, p := range c.parts {
-		if p.ref.Name == "pool" {
-			if err := proto.Unmarshal(p.body, &pool); err != nil {
-				return nil, errs.New(errs.Internal, "cannot read a component that was just compiled: %w", err)
-			}
-		}
-	}
-	revisions := make(map[string]uint64, len(pool.GetSecrets()))
-	for _, ref := range pool.GetSecrets() {
-		revisions[ref.GetName()] = ref.GetRevision()
-	}
-	return revisions, nil
 }
 
 // CertifyHost certifies the machine's SSH host keys for its slot, name and addresses.

@@ -256,13 +256,13 @@ func TestPrincipals(t *testing.T) {
 	}
 	slot := proto.CloneOf(m.log.store.Read().Slot("zk-1"))
 	slot.Holder, slot.Heir = "m-other", a.id
-	rows(t, m.log.store, slot)
+	m.log.put(t, slot)
 	if got, err := certify(); err != nil || !strings.Contains(got, "[zk-1 zk-1.p.internal ") {
 		t.Errorf("an heir gets %q, %v", got, err)
 	}
 	slot = proto.CloneOf(slot)
 	slot.Heir = ""
-	rows(t, m.log.store, slot)
+	m.log.put(t, slot)
 	address := m.log.store.Read().Machine(a.id).GetStatus().GetAddress()
 	if got, err := certify(); err != nil || !strings.Contains(got, "["+address+"]") {
 		t.Errorf("after the handover it gets %q, %v", got, err)
@@ -335,7 +335,9 @@ func TestFetch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if own := decode(t, c, "machine", &agentv1.MachineComponent{}); !bytes.Equal(own.GetPrograms()["wireguard/amd64"], hash[:]) {
+	own := &agentv1.MachineComponent{}
+	body, _ := c.Body(c.Desired.GetComponents()[0].GetHash())
+	if err := proto.Unmarshal(body, own); err != nil || !bytes.Equal(own.GetPrograms()["wireguard/amd64"], hash[:]) {
 		t.Errorf("programs %v", own.GetPrograms())
 	}
 }
@@ -381,4 +383,14 @@ func TestUnsupportedCalls(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+}
+
+// put writes a row without a command.
+func (l *log) put(t testing.TB, row any) {
+	tx := l.store.Begin()
+	tx.Put(row)
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	l.store.Publish()
 }

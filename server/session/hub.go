@@ -17,6 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -86,8 +87,9 @@ type Config struct {
 	Tokens    Tokens
 	Authority Authority
 	Logger    *slog.Logger
-	// Peers reaches the agents of other members too, to look at machines. Default: the agents of this one.
-	Peers Peers
+	// Peers returns access to the agents of all members. It is first called when agents are served, so the result may be built
+	// from this Hub. Default: the agents of this member.
+	Peers func() Peers
 	// Secrets, HostSigner and Programs answer the calls of agents about them. Default: each is unsupported.
 	Secrets    Secrets
 	HostSigner HostSigner
@@ -116,7 +118,7 @@ type Hub struct {
 
 	// fresh wakes Run for sessions that have not been told anything yet.
 	fresh    chan struct{}
-	compiler Compiler
+	compiler desired.Compiler
 	reports  reports
 	// confirms and fetches are the places of calls of agents that take long.
 	confirms, fetches *places
@@ -155,7 +157,7 @@ func New(cfg Config) (*Hub, error) {
 		h.compiler.Programs = h.cfg.Programs.Helpers()
 	}
 	if h.cfg.Peers == nil {
-		h.cfg.Peers = ownPeers{h}
+		h.cfg.Peers = func() Peers { return ownPeers{h} }
 	}
 	return h, nil
 }

@@ -2,11 +2,13 @@ package session
 
 import (
 	"bytes"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/desired"
 )
 
 // Bounds of what waits for one agent to read. Desired state and trust are not queued: only the newest matters.
@@ -27,7 +29,7 @@ type outbox struct {
 	trust   *agentv1.Trust
 	wanted  [][]byte
 	// offered is the newest desired state, which components are taken from; sentTrust is what the agent has been told.
-	offered   *Compiled
+	offered   *desired.State
 	sentTrust *agentv1.Trust
 	err       error
 }
@@ -72,10 +74,10 @@ func slow() error {
 
 // offer gives the newest desired state, which is sent if a component is another than in the one before, or the machine need not
 // wait any more, or has to.
-func (o *outbox) offer(c *Compiled) {
+func (o *outbox) offer(c *desired.State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.offered != nil && o.offered.revision == c.revision && o.offered.Desired.GetWait() == c.Desired.GetWait() {
+	if o.offered != nil && o.offered.Equal(c) {
 		return
 	}
 	o.offered, o.desired = c, c.Desired
@@ -94,15 +96,7 @@ func (o *outbox) offerTrust(t *agentv1.Trust) {
 }
 
 func sameTrust(a, b *agentv1.Trust) bool {
-	if a == nil || b == nil || !bytes.Equal(a.Roots, b.Roots) || len(a.Endpoints) != len(b.Endpoints) {
-		return false
-	}
-	for i := range a.Endpoints {
-		if a.Endpoints[i] != b.Endpoints[i] {
-			return false
-		}
-	}
-	return true
+	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
 }
 
 // started reports whether a desired state was offered.

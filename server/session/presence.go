@@ -31,17 +31,6 @@ func (h *Hub) Sessions() (revision uint64, machineIDs []string) {
 	return h.revision, slices.Sorted(maps.Keys(h.sessions))
 }
 
-// ConnectedSince returns when the present session of a machine began.
-func (h *Hub) ConnectedSince(machineID string) (since time.Time, ok bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	s, ok := h.sessions[machineID]
-	if !ok {
-		return time.Time{}, false
-	}
-	return s.began, true
-}
-
 // Changed returns a channel that is closed at the next change of the sessions.
 func (h *Hub) Changed() <-chan struct{} {
 	h.mu.Lock()

@@ -32,7 +32,7 @@ func TestClone(t *testing.T) {
 			for _, c := range tt.comes {
 				now = now.Add(c.after)
 				_, end := context.WithCancelCause(t.Context())
-				s := &session{machine: "m", boot: c.boot, address: c.address, end: end, began: now}
+				s := &session{machine: "m", boot: c.boot, address: c.address, end: end}
 				s.last.Store(now.UnixNano())
 				if clone = h.enter(s, now); clone {
 					break

@@ -6,8 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
 
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/desired"
 )
 
 // TestReadinessIsNotConvergedTo: that a machine becomes ready is told to its peers, and asks nothing of them.
@@ -17,22 +17,18 @@ func TestReadinessIsNotConvergedTo(t *testing.T) {
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	first := a.hearDesired()
-	before := DesiredHash(m.log.store.Read(), a.id)
+	before := new(desired.Compiler).Hash(m.log.store.Read(), a.id)
 	m.log.phase(t, peer, provisionrv1.Phase_PHASE_READY)
-	if after := DesiredHash(m.log.store.Read(), a.id); after != before {
+	if after := new(desired.Compiler).Hash(m.log.store.Read(), a.id); after != before {
 		t.Error("a peer that becomes ready changes the hash of the desired state")
 	}
 	second := a.hearDesired()
 	if diff := cmp.Diff(first.GetHash(), second.GetHash()); diff != "" {
 		t.Errorf("the hash that was sent (-before +after):\n%s", diff)
 	}
-	c, err := Compile(m.log.store.Read(), a.id)
+	c, err := new(desired.Compiler).Compile(m.log.store.Read(), a.id)
 	if err != nil {
 		t.Fatal(err)
-	}
-	want := parse(t, `pool: "zk" members { index: 2 }`, &agentv1.MemberChunk{})
-	if diff := cmp.Diff(want, decode(t, c, "ready/zk/0", &agentv1.MemberChunk{}), protocmp.Transform()); diff != "" {
-		t.Errorf("ready (-want +got):\n%s", diff)
 	}
 	if diff := cmp.Diff(c.Desired, second, protocmp.Transform()); diff != "" {
 		t.Errorf("desired state sent (-compiled +sent):\n%s", diff)

@@ -32,7 +32,6 @@ type session struct {
 	program string
 	// takesTurns says that the agent knows Desired.wait.
 	takesTurns bool
-	began      time.Time
 	// last is when the agent was heard last, in nanoseconds since 1970.
 	last atomic.Int64
 	end  context.CancelCauseFunc
@@ -87,7 +86,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		return nil, err
 	}
 	s := &session{
-		machine: id, slot: m.GetSpec().GetSlot(), network: m.GetSpec().GetNetwork(), began: time.Now(),
+		machine: id, slot: m.GetSpec().GetSlot(), network: m.GetSpec().GetNetwork(),
 		boot: hello.GetBootId()[:min(len(hello.GetBootId()), maxBoot)], version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
 		takesTurns: hello.GetTakesTurns(),
@@ -96,7 +95,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	if host, _, err := net.SplitHostPort(s.address); err == nil {
 		s.address = host
 	}
-	s.last.Store(s.began.UnixNano())
+	s.last.Store(time.Now().UnixNano())
 	if !m.GetStatus().GetSessionSeen() {
 		seen := &raftlogv1.SessionSeen{Id: id, KeyFingerprint: pki.CertFingerprint(cert)}
 		if err := h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_SessionSeen{SessionSeen: seen}}); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/desired"
 )
 
 func want(hashes ...[]byte) *agentv1.AgentMessage {
@@ -31,7 +32,7 @@ func TestDesiredStateIsPushed(t *testing.T) {
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	d := a.hearDesired()
-	if got := DesiredHash(m.log.store.Read(), a.id); got != fmt.Sprintf("%x", d.GetHash()) {
+	if got := new(desired.Compiler).Hash(m.log.store.Read(), a.id); got != fmt.Sprintf("%x", d.GetHash()) {
 		t.Errorf("pushed %x, compiled %s", d.GetHash(), got)
 	}
 	bodies := map[string][]byte{}
@@ -167,10 +168,6 @@ func TestNewerSessionReplacesOlder(t *testing.T) {
 	if !slices.Equal(ids, []string{a.id}) || revision == 0 {
 		t.Errorf("sessions %v at %d", ids, revision)
 	}
-	since, ok := m.ConnectedSince(a.id)
-	if !ok || time.Since(since) > time.Minute {
-		t.Errorf("connected since %v, %v", since, ok)
-	}
 	older := *a
 	if _, err := a.connect(m, "127.0.0.1", "boot-2"); err != nil { // It rebooted.
 		t.Fatal(err)
@@ -260,7 +257,7 @@ func TestVerify(t *testing.T) {
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	done := make(chan error, 1)
-	go func() { done <- m.LocalVerify(t.Context(), a.id) }()
+	go func() { done <- m.Verify(t.Context(), a.id) }()
 	id := a.hear(func(m *agentv1.ServerMessage) bool { return m.GetVerify() != nil }).GetVerify().GetId()
 	a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_VerifyDone{VerifyDone: &agentv1.VerifyDone{Id: id}}})
 	if err := <-done; err != nil {

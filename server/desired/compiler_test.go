@@ -1,4 +1,4 @@
-package session
+package desired
 
 import (
 	"bytes"
@@ -20,11 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func putMember(m *provisionrv1.Member) *raftlogv1.Command {
-	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
-}
-
-func decode[M proto.Message](t testing.TB, c *Compiled, name string, into M) M {
+func decode[M proto.Message](t testing.TB, c *State, name string, into M) M {
 	t.Helper()
 	for _, ref := range c.Desired.GetComponents() {
 		if ref.GetName() != name {
@@ -55,7 +51,7 @@ func TestCompile(t *testing.T) {
 	l := newLog(t)
 	enabled := true
 	content, template := "hello", "{{ .Machine.Name }}"
-	l.must(t, apply(
+	l.apply(t,
 		poolObject("client", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}),
 		poolObject("web", &provisionrv1.PoolSpec{
 			Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Aliases: []string{"www"},
@@ -72,10 +68,10 @@ func TestCompile(t *testing.T) {
 			}},
 			Ntp: &provisionrv1.Ntp{MaxOffset: durationpb.New(time.Second)},
 		}),
-	))
+	)
 	id := l.launch(t, "web", 2)
 	l.launch(t, "client", 1)
-	c, err := Compile(l.store.Read(), id)
+	c, err := new(Compiler).Compile(l.store.Read(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,22 +119,22 @@ func TestCompileIsDeterministic(t *testing.T) {
 		variables[fmt.Sprint("v", i)] = "x"
 	}
 	spec := &provisionrv1.PoolSpec{Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Variables: variables}
-	l.must(t, apply(poolObject("web", spec)))
+	l.apply(t, poolObject("web", spec))
 	id := l.launch(t, "web", 1)
 	var shared Compiler
 	check := func() (hash string) {
 		t.Helper()
 		s := l.store.Read()
-		hash = DesiredHash(s, id)
+		hash = new(Compiler).Hash(s, id)
 		for range 5 {
-			if again := DesiredHash(s, id); again != hash || shared.DesiredHash(s, id) != hash {
+			if again := new(Compiler).Hash(s, id); again != hash || shared.Hash(s, id) != hash {
 				t.Fatal("another hash for the same state")
 			}
 		}
 		return hash
 	}
 	first := check()
-	l.must(t, apply(poolObject("other", spec)))
+	l.apply(t, poolObject("other", spec))
 	if check() != first {
 		t.Error("another pool changes the hash")
 	}
@@ -149,14 +145,14 @@ func TestCompileIsDeterministic(t *testing.T) {
 	}
 	spec = proto.CloneOf(spec)
 	spec.Variables["v0"] = "y"
-	l.must(t, apply(poolObject("web", spec)))
+	l.apply(t, poolObject("web", spec))
 	if check() == second {
 		t.Error("a new generation does not change the hash")
 	}
-	if DesiredHash(l.store.Read(), "m-none") != "" {
+	if new(Compiler).Hash(l.store.Read(), "m-none") != "" {
 		t.Error("a machine that does not exist has a hash")
 	}
-	if _, err := Compile(l.store.Read(), "m-none"); !errs.Is(err, errs.NotFound) {
+	if _, err := new(Compiler).Compile(l.store.Read(), "m-none"); !errs.Is(err, errs.NotFound) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -164,7 +160,7 @@ func TestCompileIsDeterministic(t *testing.T) {
 // TestChunks: a change of one member touches one chunk of 256.
 func TestChunks(t *testing.T) {
 	l := newLog(t)
-	l.must(t, apply(poolObject("big", &provisionrv1.PoolSpec{Size: 600, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l.apply(t, poolObject("big", &provisionrv1.PoolSpec{Size: 600, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	parts := func(s *state.Snapshot) map[string]string {
 		chunks, err := newView(s, nil).chunks("big")
 		if err != nil {
@@ -191,7 +187,7 @@ func TestChunks(t *testing.T) {
 
 func BenchmarkCompile(b *testing.B) {
 	l := newLog(b)
-	l.must(b, apply(poolObject("big", &provisionrv1.PoolSpec{Size: 200, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l.apply(b, poolObject("big", &provisionrv1.PoolSpec{Size: 200, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	var ids []string
 	for i := range uint32(200) {
 		ids = append(ids, l.launch(b, "big", i+1))
@@ -200,7 +196,7 @@ func BenchmarkCompile(b *testing.B) {
 	for b.Loop() {
 		var c Compiler
 		for _, id := range ids {
-			if c.DesiredHash(s, id) == "" {
+			if c.Hash(s, id) == "" {
 				b.Fatal("no hash")
 			}
 		}
@@ -210,7 +206,7 @@ func BenchmarkCompile(b *testing.B) {
 // TestHeir gives an heir its own address under the slot's name, while its peers see the holder alone.
 func TestHeir(t *testing.T) {
 	l := newLog(t)
-	l.must(t, apply(poolObject("duo", &provisionrv1.PoolSpec{Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l.apply(t, poolObject("duo", &provisionrv1.PoolSpec{Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	create := func(id string, index uint32, heir bool) {
 		l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 			Id: id, Pool: "duo", Index: index, PoolGeneration: 1, Heir: heir,
@@ -239,9 +235,9 @@ func TestHeir(t *testing.T) {
 	}
 }
 
-func compiled(t testing.TB, l *log, id string) *Compiled {
+func compiled(t testing.TB, l *log, id string) *State {
 	t.Helper()
-	c, err := Compile(l.store.Read(), id)
+	c, err := new(Compiler).Compile(l.store.Read(), id)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package session
+package desired
 
 import (
 	"encoding/base64"

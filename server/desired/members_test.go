@@ -1,4 +1,4 @@
-package session
+package desired
 
 import (
 	"testing"
@@ -34,5 +34,15 @@ func TestFurtherAddresses(t *testing.T) {
 	}
 	if after.Hash() != before.Hash() || after.revision == before.revision {
 		t.Error("the hash of the desired state changes, or nothing is sent")
+	}
+}
+
+func TestReadyMembers(t *testing.T) {
+	l := newLog(t)
+	id := l.launch(t, "zk", 1)
+	l.do(t, `set_phase { id: %q from: PHASE_LAUNCHING to: PHASE_READY }`, l.launch(t, "zk", 2))
+	want := parse(t, `pool: "zk" members { index: 2 }`, &agentv1.MemberChunk{})
+	if diff := cmp.Diff(want, decode(t, compiled(t, l, id), "ready/zk/0", &agentv1.MemberChunk{}), protocmp.Transform()); diff != "" {
+		t.Errorf("ready (-want +got):\n%s", diff)
 	}
 }

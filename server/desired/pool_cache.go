@@ -1,4 +1,4 @@
-package session
+package desired
 
 import (
 	"maps"
@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // poolKey identifies what a pool component is made from, but for what it refers to.
@@ -44,7 +44,7 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (pooled, error) {
 	known, ok := v.before[key]
 	refers := known.refers
 	if !ok {
-		refers = referencesOf(p.GetSpec())
+		refers = referencesOf(p)
 	}
 	context := v.context(refers)
 	if !ok || known.context != context {
@@ -63,16 +63,8 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (pooled, error) {
 }
 
 // referencesOf finds the secrets of files and templates and the roles of firewall rules.
-func referencesOf(spec *provisionrv1.PoolSpec) references {
-	secrets, roles := map[string]bool{}, map[string]bool{}
-	for _, f := range spec.GetFiles() {
-		if f.GetSecret() != "" {
-			secrets[f.GetSecret()] = true
-		}
-		for _, name := range tmpl.Secrets(f.GetTemplate()) {
-			secrets[name] = true
-		}
-	}
+func referencesOf(p *provisionrv1.Pool) references {
+	spec, roles := p.GetSpec(), map[string]bool{}
 	ends := slices.Clone(spec.GetFirewall().GetSshFrom())
 	for _, r := range spec.GetFirewall().GetRules() {
 		ends = append(ends, r.GetFrom()...)
@@ -85,7 +77,7 @@ func referencesOf(spec *provisionrv1.PoolSpec) references {
 			roles[role] = true
 		}
 	}
-	return references{secrets: slices.Sorted(maps.Keys(secrets)), roles: slices.Sorted(maps.Keys(roles))}
+	return references{secrets: state.SecretsOf(p), roles: slices.Sorted(maps.Keys(roles))}
 }
 
 // context says what references stand for now.

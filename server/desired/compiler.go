@@ -1,8 +1,9 @@
-package session
+package desired
 
 import (
 	"sync"
 
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -19,8 +20,8 @@ type Compiler struct {
 	view *view
 }
 
-// Compile is [Compile].
-func (c *Compiler) Compile(s *state.Snapshot, machineID string) (*Compiled, error) {
+// Compile returns the desired state of a machine. The error has kind NotFound if the machine or its pool does not exist.
+func (c *Compiler) Compile(s *state.Snapshot, machineID string) (*State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.view == nil || c.view.s != s {
@@ -30,11 +31,24 @@ func (c *Compiler) Compile(s *state.Snapshot, machineID string) (*Compiled, erro
 	return c.view.compile(machineID)
 }
 
-// DesiredHash is [DesiredHash].
-func (c *Compiler) DesiredHash(s *state.Snapshot, machineID string) string {
+// Hash returns the [State.Hash] of a machine, or "" if it has no desired state.
+func (c *Compiler) Hash(s *state.Snapshot, machineID string) string {
 	compiled, err := c.Compile(s, machineID)
 	if err != nil {
 		return ""
 	}
 	return compiled.Hash()
+}
+
+// Preview returns the desired state of a machine with all component bodies, for its agent to compare the machine with.
+func (c *Compiler) Preview(s *state.Snapshot, machineID string) (*agentv1.Preview, error) {
+	compiled, err := c.Compile(s, machineID)
+	if err != nil {
+		return nil, err
+	}
+	preview := &agentv1.Preview{Desired: compiled.Desired}
+	for _, p := range compiled.parts {
+		preview.Components = append(preview.Components, &agentv1.Component{Hash: p.ref.Hash, Body: p.body})
+	}
+	return preview, nil
 }

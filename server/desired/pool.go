@@ -1,4 +1,4 @@
-package session
+package desired
 
 import (
 	"cmp"
@@ -13,7 +13,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -28,7 +27,6 @@ const (
 	secretMode       = 0o600
 	defaultOwner     = "root"
 	defaultShell     = "/bin/bash"
-	sshPort          = port.SSH
 )
 
 // unitSuffixes are the kinds of units that a service may be (systemd.unit(5)); without one of them it is a .service.

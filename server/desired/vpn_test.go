@@ -1,4 +1,4 @@
-package session
+package desired
 
 import (
 	"cmp"
@@ -72,7 +72,7 @@ func sortedKeys[V any](m map[string]V) []string {
 
 func vpnSeenBy(t testing.TB, s *state.Snapshot, id string) map[string]*agentv1.VpnNode {
 	t.Helper()
-	c, err := Compile(s, id)
+	c, err := new(Compiler).Compile(s, id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestVpn(t *testing.T) {
 	aside := poolRow("aside", 2, &provisionrv1.PoolSpec{Size: 2, Vpn: &provisionrv1.PoolVpn{Name: "other"}})
 	rows(t, store, aside)
 	s := store.Read()
-	c, err := Compile(s, "m-web-1")
+	c, err := new(Compiler).Compile(s, "m-web-1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestVpnBeyondTheMesh(t *testing.T) {
 			}
 		}
 	}
-	c, err := Compile(s, "m-app-1")
+	c, err := new(Compiler).Compile(s, "m-app-1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,11 +208,11 @@ func TestVpnJoin(t *testing.T) {
 	for limit, changes := range map[uint32]bool{5: false, 64: true} {
 		store := state.New()
 		rows(t, store, vpnRows(limit, map[string]*provisionrv1.PoolVpn{"edge": {Relay: true}, "db": {}, "web": {}}, 3)...)
-		before, _ := Compile(store.Read(), "m-web-1")
+		before, _ := new(Compiler).Compile(store.Read(), "m-web-1")
 		m := proto.CloneOf(store.Read().Machine("m-db-3"))
 		m.Status.VpnAddress, m.Status.Facts = "10.99.77.1", &provisionrv1.Facts{VpnPublicKey: "key-new"}
 		rows(t, store, m)
-		after, err := Compile(store.Read(), "m-web-1")
+		after, err := new(Compiler).Compile(store.Read(), "m-web-1")
 		if err != nil || (before.Hash() != after.Hash()) != changes {
 			t.Errorf("with limit %d: %v", limit, err)
 		}
@@ -229,7 +229,7 @@ func TestVpnJoin(t *testing.T) {
 func TestCompileReferences(t *testing.T) {
 	l := newLog(t)
 	template := `{{ secret "db" }}{{ secret "api" }}`
-	l.must(t, apply(poolObject("web", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l.apply(t, poolObject("web", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	id := l.launch(t, "web", 1)
 	spec := &provisionrv1.PoolSpec{
 		Size: 1, Roles: []string{"front"},
@@ -246,13 +246,13 @@ func TestCompileReferences(t *testing.T) {
 	row.Metadata.Uid = l.store.Read().Pool("web").GetMetadata().GetUid()
 	rows(t, l.store, row, &provisionrv1.Secret{Metadata: named("db"), Revision: 3})
 	var shared Compiler
-	read := func() *Compiled {
+	read := func() *State {
 		t.Helper()
 		c, err := shared.Compile(l.store.Read(), id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if fresh := DesiredHash(l.store.Read(), id); fresh != c.Hash() {
+		if fresh := new(Compiler).Hash(l.store.Read(), id); fresh != c.Hash() {
 			t.Fatal("the cache changes the hash")
 		}
 		return c
@@ -333,7 +333,7 @@ func TestProgramsAreNotAsked(t *testing.T) {
 	s := l.store.Read()
 	with := Compiler{Programs: map[string][]byte{"wireguard/amd64": {1}, "wireguard/arm64": {2}}}
 	a, errA := with.Compile(s, id)
-	b, errB := Compile(s, id)
+	b, errB := new(Compiler).Compile(s, id)
 	if errA != nil || errB != nil {
 		t.Fatal(errA, errB)
 	}

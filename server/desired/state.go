@@ -1,0 +1,103 @@
+package desired
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// State is the desired state of one machine. It is immutable; bodies are shared between machines.
+type State struct {
+	// Desired is what the agent is told first. Its components are sorted by name. Its hash leaves out the programs that this
+	// member has for the machine, beside readiness: members of different builds have different ones, and would otherwise
+	// disagree about whether a machine is as desired.
+	Desired *agentv1.Desired
+	parts   []part
+	// revision hashes all components, also those that Desired.Hash leaves out.
+	revision [sha256.Size]byte
+}
+
+// part is an encoded component. It is immutable.
+type part struct {
+	ref  *agentv1.ComponentRef
+	body []byte
+	// asked is the hash of what the component asks of the machine, where that is not all of it.
+	asked []byte
+}
+
+// Hash returns the hash of the desired state in lower case hexadecimal, as agents' reports are recorded.
+func (c *State) Hash() string { return hex.EncodeToString(c.Desired.Hash) }
+
+// Body returns the body of the component with the hash.
+func (c *State) Body(hash []byte) ([]byte, bool) {
+	for _, p := range c.parts {
+		if string(p.ref.Hash) == string(hash) {
+			return p.body, true
+		}
+	}
+	return nil, false
+}
+
+// Secrets returns what the pool's component refers to: revisions by name.
+func (c *State) Secrets() (map[string]uint64, error) {
+	var pool agentv1.PoolComponent
+	for _, p := range c.parts {
+		if p.ref.Name == "pool" {
+			if err := proto.Unmarshal(p.body, &pool); err != nil {
+				return nil, errs.New(errs.Internal, "cannot read a component that was just compiled: %w", err)
+			}
+		}
+	}
+	revisions := make(map[string]uint64, len(pool.GetSecrets()))
+	for _, ref := range pool.GetSecrets() {
+		revisions[ref.GetName()] = ref.GetRevision()
+	}
+	return revisions, nil
+}
+
+// Equal reports whether an agent that has c needs no update for other. Unlike the hash it covers every component.
+func (c *State) Equal(other *State) bool {
+	return c.revision == other.revision && c.Desired.GetWait() == other.Desired.GetWait()
+}
+
+// assemble hashes components: each name, a zero octet and the component's hash, in order of name. Readiness is left out of
+// the hash of the desired state.
+func assemble(parts []part, generation uint64) *State {
+	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.ref.Name, b.ref.Name) })
+	d := &agentv1.Desired{PoolGeneration: generation}
+	wanted, all := sha256.New(), sha256.New()
+	for _, p := range parts {
+		name := append([]byte(p.ref.Name), 0)
+		all.Write(name)
+		all.Write(p.ref.Hash)
+		if !strings.HasPrefix(p.ref.Name, readyPrefix) {
+			asked := p.asked
+			if asked == nil {
+				asked = p.ref.Hash
+			}
+			wanted.Write(name)
+			wanted.Write(asked)
+		}
+		d.Components = append(d.Components, p.ref)
+	}
+	d.Hash = wanted.Sum(nil)
+	c := &State{Desired: d, parts: parts}
+	all.Sum(c.revision[:0])
+	return c
+}
+
+func encode(name string, m proto.Message) (part, error) {
+	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		return part{}, errs.New(errs.Internal, "cannot encode component %s: %w", name, err)
+	}
+	hash := sha256.Sum256(body)
+	return part{ref: &agentv1.ComponentRef{Name: name, Hash: hash[:]}, body: body}, nil
+}
