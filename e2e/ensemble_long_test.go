@@ -165,7 +165,7 @@ func TestEnsembleFails(t *testing.T) {
 	fails := func() {
 		t.Helper()
 		code, out := d.code("apply", "-f", d.manifest(bad), "--yes", "--timeout", "10m")
-		if code != 1 || !strings.Contains(out, "goes no further") || !strings.Contains(out, "check serves") && !strings.Contains(out, "check.serves") {
+		if code != 1 || !strings.Contains(out, "is halted") || !strings.Contains(out, "check serves") && !strings.Contains(out, "check.serves") {
 			t.Errorf("apply ends with %d, wanted 1 and the reason:\n%s", code, out)
 		}
 		if has := strings.Count(e.each("grep -c soon /etc/zookeeper/conf/zoo.cfg"), "1"); has != 1 {

@@ -46,10 +46,10 @@ func ParseSource(text string) (Source, error) {
 	if word, name, ok := strings.Cut(text, ":"); ok {
 		if kind, ok := named[word]; ok {
 			if !isLabel(name) {
-				return Source{}, errs.New(errs.Invalid, "%q does not name a %s", text, word).WithHint("as %s:web", word)
+				return Source{}, errs.New(errs.Invalid, "%q does not name a %s", text, word).WithHint("for example %s:web", word)
 			}
 			if _, index := SplitSlot(name); kind == Machine && index == 0 {
-				return Source{}, errs.New(errs.Invalid, "%q does not name a machine", text).WithHint("as machine:web-1")
+				return Source{}, errs.New(errs.Invalid, "%q does not name a machine", text).WithHint("for example machine:web-1")
 			}
 			return Source{Kind: kind, Name: name}, nil
 		}

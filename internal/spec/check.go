@@ -21,9 +21,9 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 		d := &document{object: o, failed: map[string]bool{}}
 		if Message(o) == nil || !Message(o).ProtoReflect().IsValid() {
 			d.object = nil
-			d.complain("", "one of "+list(Kinds()), "the object is of no kind")
+			d.complain("", "one of "+list(Kinds()), "the object has no kind")
 		} else if instead, ok := notWritten(KindOf(o)); ok {
-			d.complain("kind", instead, "%s cannot be written", KindOf(o))
+			d.complain("kind", instead, "%s cannot be declared in a manifest", KindOf(o))
 		}
 		docs = append(docs, d)
 	}
@@ -95,10 +95,10 @@ func checkZone(d *document, z *provisionrv1.ZoneSpec) {
 		}
 	}
 	if strings.HasSuffix(domain, ".arpa") {
-		d.complain("spec.domain", "reverse zones follow from the networks", "must not be a reverse zone")
+		d.complain("spec.domain", "reverse zones are generated from the networks", "must not be a reverse zone")
 	}
 	if strings.HasSuffix(domain, ".local") {
-		d.complain("spec.domain", "as "+strings.TrimSuffix(domain, ".local")+".internal", "must not end in .local, which belongs to multicast DNS (RFC 6762)")
+		d.complain("spec.domain", "for example "+strings.TrimSuffix(domain, ".local")+".internal", "must not end in .local, which belongs to multicast DNS (RFC 6762)")
 	}
 	checkRecords(d, "spec.records", domain, true, z.GetRecords())
 	checkTransfer(d, z)
@@ -108,11 +108,11 @@ func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	switch {
 	case n.GetCidr() != "":
 	case n.GetManaged():
-		d.complain("spec.cidr", "as cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
+		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
 	case n.GetProvider() == "":
-		d.complain("spec.cidr", "as cidr: 10.88.0.0/24, or name the provider that knows it", "is missing")
+		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24, or set provider to look it up", "is missing")
 	case n.GetGateway() != "":
-		d.complain("spec.gateway", "remove it, or give cidr too", "is given without the range that it is in")
+		d.complain("spec.gateway", "remove it, or set cidr too", "requires cidr")
 	}
 	checkLine(d, "spec.id", n.GetId())
 	d.unique("spec.subnets", len(n.GetSubnets()), func(i int) (string, string) { return "", n.Subnets[i] })
@@ -132,13 +132,13 @@ func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	for i, s := range n.GetDnsServers() {
 		if _, err := netip.ParseAddr(s); err != nil {
 			if _, err := netip.ParseAddrPort(s); err != nil {
-				d.complain(at("spec.dnsServers", i), `as "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", show(s))
+				d.complain(at("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", show(s))
 			}
 		}
 	}
 	p := n.GetHttpProxy()
 	if p != "" && !strings.HasPrefix(p, "http://") && !strings.HasPrefix(p, "https://") || strings.ContainsAny(p, " \";") || hasControl(p) {
-		d.complain("spec.httpProxy", "as http://10.88.0.1:3142", "%s is not an http or https address", show(p))
+		d.complain("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", show(p))
 	}
 }
 
@@ -147,7 +147,7 @@ func hasControl(s string) bool { return strings.ContainsFunc(s, unicode.IsContro
 
 func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	if masked := prefix.Masked(); masked != prefix {
-		d.complain("spec.cidr", "as "+masked.String(), "%s has bits set after its prefix", show(n.Cidr))
+		d.complain("spec.cidr", "for example "+masked.String(), "%s has host bits set", show(n.Cidr))
 		return
 	}
 	if room := prefix.Addr().BitLen() - prefix.Bits(); room < 2 {
@@ -165,7 +165,7 @@ func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	case !prefix.Contains(address):
 		d.complain("spec.gateway", "", "%s is not in %s", gateway, prefix)
 	case address == prefix.Addr():
-		d.complain("spec.gateway", "as "+address.Next().String(), "%s is the address of the network itself", gateway)
+		d.complain("spec.gateway", "for example "+address.Next().String(), "%s is the address of the network itself", gateway)
 	case address.Is4() && !prefix.Contains(address.Next()):
 		d.complain("spec.gateway", "", "%s is the network's broadcast address", gateway)
 	}

@@ -30,11 +30,11 @@ func checkGroups(d *document, spec *provisionrv1.PoolSpec) {
 	for i, u := range spec.Users {
 		p := at("spec.users", i)
 		if !u.Absent && u.Group != "" && absent[u.Group] {
-			d.complain(join(p, "group"), "remove absent: true from the group", "group %s is to be absent", show(u.Group))
+			d.complain(join(p, "group"), "remove absent: true from the group", "group %s is marked absent", show(u.Group))
 		}
 		for j, g := range u.Groups {
 			if !u.Absent && absent[g] {
-				d.complain(at(join(p, "groups"), j), "remove absent: true from the group", "group %s is to be absent", show(g))
+				d.complain(at(join(p, "groups"), j), "remove absent: true from the group", "group %s is marked absent", show(g))
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func checkUsers(d *document, users []*provisionrv1.UserAccount) {
 			d.complain(join(p, "absent"), "", "root cannot be absent")
 		}
 		if hasControl(u.Shell) {
-			d.complain(join(p, "shell"), "as /bin/bash", "%s has a control character in it", show(u.Shell))
+			d.complain(join(p, "shell"), "for example /bin/bash", "%s contains a control character", show(u.Shell))
 		}
 		checkAccount(d, p, u)
 		d.unique(join(p, "groups"), len(u.Groups), func(j int) (string, string) { return "", u.Groups[j] })
@@ -80,34 +80,34 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	switch home := u.Home; {
 	case home == "" || home[0] != '/':
 	case hasControl(home):
-		d.complain(join(p, "home"), "as /home/ops", "%s has a control character in it", show(home))
+		d.complain(join(p, "home"), "for example /home/ops", "%s contains a control character", show(home))
 	case path.Clean(home) != home:
 		d.complain(join(p, "home"), "write "+path.Clean(home), "%s is not a clean path", show(home))
 	case systemDirectory(home):
-		d.complain(join(p, "home"), "as /home/"+or(u.Name, "ops"), "%s belongs to the operating system", home)
+		d.complain(join(p, "home"), "for example /home/"+or(u.Name, "ops"), "%s belongs to the operating system", home)
 	}
 	if u.Name == root && u.Uid != nil {
 		d.complain(join(p, "uid"), "remove it", "the uid of root is 0")
 	}
 	if u.Admin && len(u.Sudo) > 0 {
-		d.complain(join(p, "sudo"), "remove sudo or admin", "an admin may run everything already")
+		d.complain(join(p, "sudo"), "remove sudo or admin", "an admin can already run every command")
 	}
 	d.unique(join(p, "sudo"), len(u.Sudo), func(j int) (string, string) { return "", u.Sudo[j] })
 	for j, command := range u.Sudo {
 		checkLine(d, at(join(p, "sudo"), j), command)
 		if program, _, _ := strings.Cut(command, " "); strings.HasSuffix(program, "/") || strings.ContainsAny(program, "*?[") {
-			d.complain(at(join(p, "sudo"), j), "name the program, as /usr/bin/systemctl", "%s does not name one program", show(program))
+			d.complain(at(join(p, "sudo"), j), "name the program, for example /usr/bin/systemctl", "%s does not name one program", show(program))
 		}
 	}
 }
 
 // checkKey checks a line of authorized_keys; seen has the keys before it.
 func checkKey(d *document, p, line string, index int, seen map[string]int) {
-	const hint = "paste the one line of a .pub file, as ssh-ed25519 AAAA... you@host"
+	const hint = "paste the one line of a .pub file, for example ssh-ed25519 AAAA... you@host"
 	line = strings.TrimSpace(line)
 	switch {
 	case strings.Contains(line, "PRIVATE KEY"):
-		d.complain(p, "use the .pub file beside it, and make a new key if this manifest has been shared", "is a private key")
+		d.complain(p, "use the matching .pub file, and replace the key if this manifest has been shared", "is a private key")
 		return
 	case strings.ContainsAny(line, "\n\r"):
 		d.complain(p, hint, "has more than one line")
@@ -127,10 +127,10 @@ func checkKey(d *document, p, line string, index int, seen map[string]int) {
 		d.complain(p, another, "is a DSA key, which sshd refuses")
 		return
 	case certificate:
-		d.complain(p, "use the .pub file without -cert in its name; who has a certificate of the cluster needs no key here", "is a certificate, not a key")
+		d.complain(p, "use the .pub file without -cert in its name; certificates issued by the cluster need no entry here", "is a certificate, not a key")
 		return
 	case !slices.Contains(keyTypes(), key.Type()):
-		d.complain(p, another, "is a key of type %s, which sshd does not know", show(key.Type()))
+		d.complain(p, another, "is a key of type %s, which sshd does not support", show(key.Type()))
 		return
 	}
 	if first, ok := seen[string(key.Marshal())]; ok {
@@ -145,7 +145,7 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 	for _, keyword := range slices.Sorted(maps.Keys(s.GetSettings())) {
 		p, fold := under("spec.ssh.settings", keyword), strings.ToLower(keyword)
 		if instead, ok := oursInSSH()[fold]; ok {
-			d.complain(p, instead, "%s would fight what Provisionr writes", keyword)
+			d.complain(p, instead, "%s conflicts with a setting that Provisionr manages", keyword)
 			continue
 		}
 		if before, ok := first[fold]; ok {
@@ -161,9 +161,9 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 func oursInSSH() map[string]string {
 	const (
 		passwords   = "use spec.ssh.passwordLogin"
-		authorities = "certificates are those of the cluster: remove it, or set spec.ssh.certificatesDisabled"
+		authorities = "the cluster manages SSH certificates: remove it, or set spec.ssh.certificatesDisabled"
 		keys        = "declare keys in spec.users[].sshKeys"
-		structure   = "write the settings out"
+		structure   = "list each setting directly"
 	)
 	return map[string]string{
 		"passwordauthentication": passwords, "kbdinteractiveauthentication": passwords, "challengeresponseauthentication": passwords,
@@ -171,6 +171,6 @@ func oursInSSH() map[string]string {
 		"authorizedprincipalscommand": authorities, "authorizedprincipalscommanduser": authorities,
 		"authorizedkeysfile": keys, "pubkeyauthentication": keys,
 		"include": structure, "match": structure,
-		"port": "sshd listens on port 22, which spec.firewall.sshFrom opens", "listenaddress": "spec.firewall.sshFrom says who may connect",
+		"port": "sshd listens on port 22, which spec.firewall.sshFrom opens", "listenaddress": "use spec.firewall.sshFrom to restrict access",
 	}
 }

@@ -72,7 +72,7 @@ func checkFiles(d *document, pool string, spec *provisionrv1.PoolSpec) {
 			d.complain(p, "remove mode, owner and group", "an absent file has no mode, owner or group")
 		}
 		if f.Link != "" && (f.Mode != "" || f.Owner != "" || f.Group != "") {
-			d.complain(p, "remove mode, owner and group: those of the target count", "a link has no mode, owner or group")
+			d.complain(p, "remove mode, owner and group: the target's apply", "a link has no mode, owner or group")
 		}
 		checkLine(d, join(p, "link"), f.Link)
 		if f.Secret != "" {
@@ -93,7 +93,7 @@ func ours() map[string]string {
 	return map[string]string{
 		"/etc/hosts":              "machine names come from the cluster's DNS; put other names into a Zone",
 		"/etc/hostname":           "the name of a machine is its slot",
-		"/etc/resolv.conf":        "machines resolve through the cluster's DNS and what they had before",
+		"/etc/resolv.conf":        "Provisionr combines the cluster's DNS with the machine's original name servers",
 		"/etc/passwd":             account,
 		"/etc/shadow":             account,
 		"/etc/group":              account,
@@ -101,10 +101,10 @@ func ours() map[string]string {
 		"/etc/sudoers":            "give the account admin: true",
 		"/etc/nftables.conf":      "declare rules in spec.firewall",
 		"/etc/chrony/chrony.conf": "declare servers in spec.ntp",
-		"/etc/machine-id":         "every machine makes its own",
+		"/etc/machine-id":         "each machine generates its own",
 		"/etc/ssh/sshd_config.d/10-provisionr.conf":    "declare settings in spec.ssh.settings",
-		"/etc/systemd/system/provisionr-agent.service": "it is Provisionr's own",
-		"/usr/sbin/policy-rc.d":                        "it is Provisionr's own",
+		"/etc/systemd/system/provisionr-agent.service": "the agent needs it: use another path",
+		"/usr/sbin/policy-rc.d":                        "the agent needs it: use another path",
 	}
 }
 
@@ -118,7 +118,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 		return // left to the annotated rule
 	}
 	if hasControl(file) {
-		d.complain(where, "", "%s has a control character in it", show(file))
+		d.complain(where, "", "%s contains a control character", show(file))
 		return
 	}
 	clean := path.Clean(file)
@@ -127,7 +127,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 		return
 	}
 	if instead, ok := ours()[file]; ok {
-		d.complain(where, instead, "%s is written by Provisionr or the system", file)
+		d.complain(where, instead, "%s is managed by Provisionr or the system", file)
 		return
 	}
 	for _, dir := range oursBelow() {
@@ -138,13 +138,13 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 	}
 	for _, r := range spec.Repositories {
 		if file == "/etc/apt/sources.list.d/"+r.Name+".sources" || file == "/etc/yum.repos.d/"+r.Name+".repo" {
-			d.complain(where, "remove it", "%s is written for repository %s", file, r.Name)
+			d.complain(where, "remove it", "%s is generated for repository %s", file, r.Name)
 		}
 	}
 	for _, s := range spec.Services {
 		unit := "/etc/systemd/system/" + UnitName(s.Name)
 		if s.Content != nil && file == unit || s.Override != nil && path.Dir(file) == unit+".d" || s.Masked && file == unit {
-			d.complain(where, "remove it", "%s is written for service %s", file, s.Name)
+			d.complain(where, "remove it", "%s is generated for service %s", file, s.Name)
 		}
 	}
 	for _, also := range []struct {
@@ -157,7 +157,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 		{"/etc/fstab", "filesystems", len(spec.Filesystems) > 0}, {"/etc/fstab", "swap", spec.Swap != nil},
 	} {
 		if also.given && file == also.file {
-			d.complain(where, "remove it", "%s is written for spec.%s", file, also.field)
+			d.complain(where, "remove it", "%s is generated from spec.%s", file, also.field)
 		}
 	}
 }

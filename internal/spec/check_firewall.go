@@ -17,7 +17,7 @@ func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 	for i, r := range rules {
 		p := at("spec.firewall.rules", i)
 		if r.Name == "ssh" {
-			d.complain(join(p, "name"), "use spec.firewall.sshFrom, or another name", `"ssh" is the name of the rule for sshd`)
+			d.complain(join(p, "name"), "use spec.firewall.sshFrom, or another name", `"ssh" is reserved for the built-in sshd rule`)
 		}
 		for j, ports := range r.Ports {
 			checkPorts(d, at(join(p, "ports"), j), ports, r.Protocol)
@@ -29,7 +29,7 @@ func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 	for i, from := range f.GetSshFrom() {
 		checkSource(d, at("spec.firewall.sshFrom", i), from, spec)
 	}
-	d.notEmpty("spec.firewall.sshFrom", len(f.GetSshFrom()), "leave it out for anybody; for nobody, write an address that nobody has, as [192.0.2.1]")
+	d.notEmpty("spec.firewall.sshFrom", len(f.GetSshFrom()), "omit it to allow any source; to allow none, list an unused address such as [192.0.2.1]")
 	d.notEmpty("spec.firewall.egress", len(f.GetEgress()), `leave it out to allow everything; to allow nothing, add the rule {name: none, ports: ["9"], to: [192.0.2.1]}`)
 	egress := f.GetEgress()
 	d.unique("spec.firewall.egress", len(egress), func(i int) (string, string) { return "name", egress[i].Name })
@@ -45,7 +45,7 @@ func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 		}
 	}
 	if f.GetDisabled() && (len(rules) > 0 || len(egress) > 0) {
-		d.complain("spec.firewall.disabled", "remove it, or the rules", "a firewall that is disabled has no rules")
+		d.complain("spec.firewall.disabled", "remove it, or the rules", "a disabled firewall cannot have rules")
 	}
 }
 
@@ -55,15 +55,15 @@ func checkPorts(d *document, p, text, protocol string) {
 	case err != nil:
 		d.complain(p, errs.HintOf(err), "%s", err)
 	case protocol != "udp" && ports.Contains(port.Canary):
-		d.complain(p, otherPort(ports), "port %d cannot be opened: machines prove with it that the firewall drops what no rule allows", port.Canary)
+		d.complain(p, otherPort(ports), "port %d cannot be opened: it is reserved for proving that the firewall drops traffic", port.Canary)
 	case protocol != "udp" && ports.Contains(port.Greeting):
-		d.complain(p, otherPort(ports), "port %d cannot be opened or dropped: machines are called on it to confirm that a change has not cut them off", port.Greeting)
+		d.complain(p, otherPort(ports), "port %d cannot be opened or dropped: it is reserved for confirming that a machine is still reachable after a change", port.Greeting)
 	}
 }
 
 func otherPort(p firewall.Ports) string {
 	if p.First < p.Last {
-		return "leave it out of the range, as with two ranges"
+		return "split the range to exclude it"
 	}
 	return "use another port"
 }
@@ -82,14 +82,14 @@ func checkSource(d *document, p, text string, spec *provisionrv1.PoolSpec) {
 	switch source.Kind {
 	case firewall.VPN:
 		if spec.GetVpn() == nil {
-			d.complain(p, "attach the pool to one, as with spec.vpn: {name: ...}", "the pool has no vpn")
+			d.complain(p, "join one with spec.vpn: {name: ...}", "the pool has no vpn")
 		}
 	case firewall.Range:
 		switch r := source.Range; {
 		case r.Masked() != r:
-			d.complain(p, "as "+r.Masked().String(), "%s has bits set after its prefix", show(text))
+			d.complain(p, "for example "+r.Masked().String(), "%s has host bits set", show(text))
 		case r.Bits() == 0:
-			d.complain(p, "write any", "%s is everybody", show(text))
+			d.complain(p, "write any", "%s matches every address", show(text))
 		}
 	}
 }

@@ -12,22 +12,22 @@ import (
 func checkMachines(d *document, spec *provisionrv1.PoolSpec) {
 	h := spec.GetHardware()
 	for i, t := range h.GetTypes() {
-		checkWord(d, at("spec.hardware.types", i), t, "a machine type", "as m7i.large")
+		checkWord(d, at("spec.hardware.types", i), t, "a machine type", "for example m7i.large")
 	}
 	if root := h.GetRootDisk(); root.GetSizeGib() != 0 {
-		d.complain("spec.hardware.rootDisk.sizeGib", "write spec.hardware.diskGib", "the size of the root disk is given elsewhere")
+		d.complain("spec.hardware.rootDisk.sizeGib", "use spec.hardware.diskGib", "cannot be set for the root disk")
 	}
 	checkDisk(d, "spec.hardware.rootDisk", h.GetRootDisk())
 	for i, disk := range h.GetDisks() {
 		p := at("spec.hardware.disks", i)
 		if disk.GetSizeGib() == 0 {
-			d.complain(p+".sizeGib", "as sizeGib: 100", "is missing")
+			d.complain(p+".sizeGib", "for example sizeGib: 100", "is missing")
 		}
 		checkDisk(d, p, disk)
 	}
 	checkImage(d, spec.GetImage())
 	for i, z := range spec.GetPlacement().GetZones() {
-		checkWord(d, at("spec.placement.zones", i), z, "a zone", "as eu-central-1a")
+		checkWord(d, at("spec.placement.zones", i), z, "a zone", "for example eu-central-1a")
 	}
 	p := spec.GetPlacement()
 	for _, f := range []struct{ name, is string }{
@@ -37,17 +37,17 @@ func checkMachines(d *document, spec *provisionrv1.PoolSpec) {
 	}
 	if price := spec.GetSpot().GetMaxPrice(); price != "" {
 		if v, err := strconv.ParseFloat(price, 64); err == nil && v == 0 {
-			d.complain("spec.spot.maxPrice", "leave it out to pay at most the on-demand price", "nothing can be had for %s", show(price))
+			d.complain("spec.spot.maxPrice", "leave it out to pay at most the on-demand price", "must be greater than zero, not %s", show(price))
 		}
 	}
 	if s := spec.GetSafety(); s != nil && s.MaxSurge != nil && spec.Size > 0 && s.GetMaxSurge() > spec.Size {
-		d.complain("spec.safety.maxSurge", "", "is %d, but the pool has only size %d", s.GetMaxSurge(), spec.Size)
+		d.complain("spec.safety.maxSurge", "", "is %d, which exceeds the pool's size of %d", s.GetMaxSurge(), spec.Size)
 	}
 }
 
 func checkDisk(d *document, path string, disk *provisionrv1.Disk) {
 	if disk.GetType() != "" {
-		checkWord(d, path+".type", disk.GetType(), "a type of disk", "as gp3")
+		checkWord(d, path+".type", disk.GetType(), "a type of disk", "for example gp3")
 	}
 }
 
@@ -87,19 +87,19 @@ func checkImage(d *document, i *provisionrv1.Image) {
 	}
 	switch {
 	case len(names) > 1:
-		d.complain(path, "give one of them", "chooses by %s at once", list(names))
+		d.complain(path, "keep only one of them", "cannot combine %s", list(names))
 		return
 	case by == "" && (i.GetOwner() != "" || i.GetSha256() != ""):
-		d.complain(path, "give id, parameter, family, url or name", "does not say which image")
+		d.complain(path, "set id, parameter, family, url or name", "does not select an image")
 		return
 	case i.GetOwner() != "" && by != "name" && by != "family":
-		d.complain(path+".owner", "remove it", "%s alone says which image", by)
+		d.complain(path+".owner", "remove it", "cannot be combined with %s", by)
 	case i.GetSha256() != "" && by != "url":
-		d.complain(path+".sha256", "remove it", "only an image given by url has it")
+		d.complain(path+".sha256", "remove it", "requires url")
 	case by == "url" && i.GetSha256() == "":
-		d.complain(path+".sha256", "what `sha256sum FILE` prints", "is missing")
+		d.complain(path+".sha256", "the output of `sha256sum FILE`", "is missing")
 	case by == "name" && strings.Trim(i.GetName(), "*? ") == "":
-		d.complain(path+".name", "as debian-12-amd64-*", "%s stands for every image", show(i.GetName()))
+		d.complain(path+".name", "for example debian-12-amd64-*", "%s matches every image", show(i.GetName()))
 	}
 	checkLine(d, path+".name", i.GetName())
 	checkLine(d, path+".owner", i.GetOwner())

@@ -85,17 +85,17 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 		return
 	}
 	no := func(path, what string) {
-		d.complain(path, "remove it, or use another provider", "a provider of kind %s has no %s", kind, what)
+		d.complain(path, "remove it, or use another provider", "a provider of kind %s does not support %s", kind, what)
 	}
 	h := spec.GetHardware()
 	if len(h.GetTypes()) > 0 && !rules.types {
 		no("spec.hardware.types", "machine types")
 	}
 	if len(h.GetDisks()) > 0 && !rules.disks {
-		no("spec.hardware.disks", "further disks")
+		no("spec.hardware.disks", "data disks")
 	}
 	if h.GetRootDisk() != nil && !rules.disks {
-		no("spec.hardware.rootDisk", "choice of disks")
+		no("spec.hardware.rootDisk", "root disk options")
 	}
 	if spec.GetSpot() != nil && !rules.spot {
 		no("spec.spot", "spot capacity")
@@ -107,21 +107,21 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 		switch {
 		case slices.Contains(rules.images, given.name):
 		case len(rules.images) == 0:
-			no("spec.image", "choice of images")
+			no("spec.image", "custom images")
 		default:
-			d.complain("spec.image."+given.name, "give "+oneOf(rules.images), "a provider of kind %s knows no image by %s", kind, given.name)
+			d.complain("spec.image."+given.name, "set "+oneOf(rules.images), "a provider of kind %s cannot select an image by %s", kind, given.name)
 		}
 	}
 	if i := spec.GetImage(); kind == "aws" && i.GetName() != "" && i.GetOwner() == "" {
-		d.complain("spec.image.owner", "self, amazon, or the number of the account", "is missing: anybody may publish an image under any name")
+		d.complain("spec.image.owner", "self, amazon, or an account ID", "is missing: anybody may publish an image under any name")
 	}
 	placement(d, spec.GetPlacement(), kind, rules)
 	for i, z := range spec.GetPlacement().GetZones() {
 		if region := p.GetSpec().GetAws().GetRegion(); region != "" && p.GetSpec().GetAws().GetEc2().GetUrl() == "" && !strings.HasPrefix(z, region) {
-			d.complain(at("spec.placement.zones", i), "as "+region+"a", "%s is not in the provider's region %s", show(z), region)
+			d.complain(at("spec.placement.zones", i), "for example "+region+"a", "%s is not in the provider's region %s", show(z), region)
 		}
 		if region := p.GetSpec().GetGce().GetRegion(); region != "" && p.GetSpec().GetGce().GetCompute().GetUrl() == "" && !strings.HasPrefix(z, region+"-") {
-			d.complain(at("spec.placement.zones", i), "as "+region+"-a", "%s is not in the provider's region %s", show(z), region)
+			d.complain(at("spec.placement.zones", i), "for example "+region+"-a", "%s is not in the provider's region %s", show(z), region)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func placement(d *document, p *provisionrv1.Placement, kind string, rules kindRu
 		{"metadataHops", p.GetMetadataHops() > 0},
 	} {
 		if f.given && !slices.Contains(rules.placement, f.name) {
-			d.complain("spec.placement."+f.name, "remove it, or use another provider", "it means nothing to a provider of kind %s", kind)
+			d.complain("spec.placement."+f.name, "remove it, or use another provider", "is not supported by a provider of kind %s", kind)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func (s *set) networkOfKind(d *document, n *provisionrv1.NetworkSpec) {
 	}
 	own := rules.network == hostNetwork || rules.network == foreignNetwork
 	if n.GetCidr() == "" && own {
-		d.complain("spec.cidr", "as cidr: 10.89.0.0/24", "is missing: only a cloud can say it")
+		d.complain("spec.cidr", "for example cidr: 10.89.0.0/24", "is missing: only cloud providers can look it up")
 	}
 	switch rules.network {
 	case cloudNetwork:
@@ -178,14 +178,14 @@ func (s *set) networkOfKind(d *document, n *provisionrv1.NetworkSpec) {
 		}
 	case hostNetwork:
 		if !n.GetManaged() {
-			d.complain("spec.managed", "as managed: true", "a provider of kind %s takes the addresses that Provisionr assigns", kind)
+			d.complain("spec.managed", "set managed: true", "a provider of kind %s needs Provisionr to assign addresses", kind)
 		}
 		if prefix, err := netip.ParsePrefix(n.GetCidr()); err == nil && prefix.Addr().Is6() {
-			d.complain("spec.cidr", "as 10.89.0.0/24", "a provider of kind %s has IPv4 networks only", kind)
+			d.complain("spec.cidr", "for example 10.89.0.0/24", "a provider of kind %s has IPv4 networks only", kind)
 		}
 	case foreignNetwork:
 		if n.GetManaged() {
-			d.complain("spec.managed", "remove it", "machines that are adopted have their addresses already")
+			d.complain("spec.managed", "remove it", "adopted machines already have addresses")
 		}
 	}
 	if own && n.GetId() != "" {

@@ -32,17 +32,17 @@ func checkRecordName(d *document, path, domain string, apex bool, r *provisionrv
 	switch {
 	case r.GetName() != apexName:
 	case !apex:
-		d.complain(path+".name", "write it into the Zone", "what the domain itself has is for its zone to say")
+		d.complain(path+".name", "move the record to the Zone", "a pool cannot define records at the zone apex")
 		return
 	case len(r.GetAddresses()) > 0:
-		d.complain(path+".addresses", "", "the domain itself has no addresses")
+		d.complain(path+".addresses", "", "the zone apex cannot have addresses")
 	case r.GetCname() != "":
-		d.complain(path+".cname", "", "the domain itself cannot be an alias")
+		d.complain(path+".cname", "", "the zone apex cannot have a cname")
 	}
 	name := r.GetName()
 	switch {
 	case strings.HasSuffix(name, ".role"):
-		d.complain(path+".name", "names below role are those of spec.roles of pools", "%s is reserved", show(name))
+		d.complain(path+".name", "names ending in .role are generated from spec.roles", "%s is reserved", show(name))
 	case len(name)+1+len(domain) > maxFullName && domain != "":
 		d.complain(path+".name", "", "is too long: with the domain it has %d characters, but at most %d are allowed", len(name)+1+len(domain), maxFullName)
 	}
@@ -52,16 +52,16 @@ func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRec
 	others := len(r.GetAddresses()) + len(r.GetText()) + len(r.GetServices()) + len(r.GetCaa())
 	switch {
 	case r.GetCname() == "" && others == 0:
-		d.complain(path, "give addresses, cname, text, services or caa", "says nothing of its name")
+		d.complain(path, "set addresses, cname, text, services or caa", "has no record data")
 	case r.GetCname() != "" && others > 0:
-		d.complain(path+".cname", "an alias has no other data (RFC 1034 section 3.6.2): remove it, or all else", "stands beside other data")
+		d.complain(path+".cname", "remove either the cname or the other data; see RFC 1034 section 3.6.2", "cannot be combined with other record types")
 	case r.GetCname() != "":
 		checkTarget(d, path+".cname", r.GetCname(), domain)
 	}
 	d.unique(path+".addresses", len(r.GetAddresses()), func(i int) (string, string) { return "", r.Addresses[i] })
 	for i, a := range r.GetAddresses() {
 		if addr, err := netip.ParseAddr(a); err == nil && (addr.Zone() != "" || addr.Is4In6()) {
-			d.complain(at(path+".addresses", i), "", "%s is not an address that a name can have", show(a))
+			d.complain(at(path+".addresses", i), "", "%s cannot be used in an A or AAAA record", show(a))
 		}
 	}
 	d.unique(path+".text", len(r.GetText()), func(i int) (string, string) { return "", r.Text[i] })
@@ -70,7 +70,7 @@ func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRec
 	}
 	for i, c := range r.GetCaa() {
 		if !isCAA(c) {
-			d.complain(at(path+".caa", i), `as 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", show(c))
+			d.complain(at(path+".caa", i), `for example 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", show(c))
 		}
 	}
 }
@@ -82,12 +82,12 @@ func checkTarget(d *document, path, target, domain string) {
 	}
 	full := absolute(target, domain)
 	if domain != "" && strings.HasSuffix(target, "."+domain) {
-		d.complain(path, "as "+strings.TrimSuffix(target, "."+domain)+", or "+target+".", "%s is relative to the domain: it would be %s", show(target), full)
+		d.complain(path, "for example "+strings.TrimSuffix(target, "."+domain)+", or "+target+".", "%s is relative to the domain, so it would expand to %s", show(target), full)
 		return
 	}
 	for label := range strings.SplitSeq(full, ".") {
 		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
-			d.complain(path, "relative to the domain as db, or with a final dot as db.example.org.", "%s is not a name", show(target))
+			d.complain(path, "use a relative name such as db, or an absolute name with a trailing dot such as db.example.org.", "%s is not a DNS name", show(target))
 			return
 		}
 	}
@@ -120,7 +120,7 @@ func checkLoops(d *document, path, domain string, records []*provisionrv1.Static
 				break
 			}
 			if name == start {
-				d.complain(at(path, i)+".cname", "an alias leads to a name with data", "%s is an alias of itself", show(r.GetName()))
+				d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", show(r.GetName()))
 				break
 			}
 		}
@@ -154,7 +154,7 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 		return
 	}
 	if z.GetDnssec() == "online" {
-		d.complain("spec.transfer", "set dnssec to presigned, or remove transfer", "a zone that is signed online cannot be transferred: its copies could not sign")
+		d.complain("spec.transfer", "set dnssec to presigned, or remove transfer", "a zone that is signed online cannot be transferred, because secondaries cannot sign its answers")
 		return
 	}
 	d.unique("spec.transfer.keys", len(t.Keys), func(i int) (string, string) { return "name", t.Keys[i].Name })
@@ -164,7 +164,7 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 		names = append(names, k.Name)
 		for label := range strings.SplitSeq(k.Name, ".") {
 			if k.Name != "" && (label == "" || len(label) > 63) {
-				d.complain(p+".name", "as ns2.example.org", "%s is not the name of a key", show(k.Name))
+				d.complain(p+".name", "for example ns2.example.org", "%s is not the name of a key", show(k.Name))
 				break
 			}
 		}
@@ -176,7 +176,7 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 	for i, s := range t.Secondaries {
 		p := at("spec.transfer.secondaries", i)
 		if s.Address != "" && !isSecondary(s.Address) {
-			d.complain(p+".address", `as "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", show(s.Address))
+			d.complain(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", show(s.Address))
 		}
 		if s.Key != "" && !slices.Contains(names, s.Key) {
 			hint := near(s.Key, names)
@@ -216,9 +216,9 @@ func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix)
 	switch {
 	case n.GetReverse() != "classless":
 	case prefix.Addr().Is6():
-		d.complain("spec.reverse", "remove it", "classless reverse zones are of IPv4 ranges")
+		d.complain("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")
 	case prefix.Bits() <= 24:
-		d.complain("spec.reverse", "remove it", "%s has whole reverse zones: classless ones are of ranges longer than /24 (RFC 2317)", prefix)
+		d.complain("spec.reverse", "remove it", "%s is too large: classless reverse zones require a prefix longer than /24 (RFC 2317)", prefix)
 	}
 }
 

@@ -27,7 +27,7 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		a := prefix.Addr()
 		if a.IsLoopback() || a.IsMulticast() || a.IsUnspecified() || a.Is4In6() {
-			d.complain(at("spec.networking.addresses", i), "", "%s is not an address that a machine can have", show(text))
+			d.complain(at("spec.networking.addresses", i), "", "%s cannot be assigned to a machine", show(text))
 		}
 	}
 	seen := map[string]int{}
@@ -44,15 +44,15 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 		case via.Zone() != "" || via.IsLoopback() || via.IsUnspecified() || via.IsMulticast() || via.Is4In6():
 			d.complain(join(p, "via"), "", "%s is not the address of a router", show(r.Via))
 		case to.Addr().Is4() != via.Is4():
-			d.complain(join(p, "via"), "", "%s is reached through a router of its own kind of address, not %s", r.To, r.Via)
+			d.complain(join(p, "via"), "", "%s needs a next hop of the same address family, not %s", r.To, r.Via)
 		case to.Bits() == 0:
-			d.complain(join(p, "to"), "route the ranges that are meant", "the default route is the provider's")
+			d.complain(join(p, "to"), "add routes for specific ranges instead", "the default route is managed by the provider")
 		default:
 			seen[r.To] = i
 		}
 	}
 	if v := spec.GetVpn(); v.GetRelay() && v.GetBehindNat() {
-		d.complain("spec.vpn.relay", "remove relay or behindNat", "a relay must be reached by all others")
+		d.complain("spec.vpn.relay", "remove relay or behindNat", "a relay must accept inbound connections")
 	}
 }
 
@@ -64,10 +64,10 @@ func checkOffers(d *document, n *provisionrv1.NetworkSpec) {
 	}
 	if n.GetHttpProxy() == "" {
 		if n.GetProxyEnvironment() {
-			d.complain("spec.proxyEnvironment", "give httpProxy too", "there is no proxy to tell of")
+			d.complain("spec.proxyEnvironment", "set httpProxy, or remove this field", "requires a proxy")
 		}
 		if len(n.GetNoProxy()) > 0 {
-			d.complain("spec.noProxy", "give httpProxy too", "there is no proxy to go without")
+			d.complain("spec.noProxy", "set httpProxy, or remove this field", "requires a proxy")
 		}
 	}
 	d.unique("spec.noProxy", len(n.GetNoProxy()), func(i int) (string, string) { return "", n.NoProxy[i] })
@@ -79,11 +79,11 @@ func checkVpn(d *document, v *provisionrv1.VpnSpec) {
 	case err != nil || prefix.Masked() != prefix:
 		return // left to the annotated rule
 	case prefix.Addr().Is4In6():
-		d.complain("spec.cidr", "write it as an IPv4 range", "%s is an IPv4 range within IPv6", show(v.Cidr))
+		d.complain("spec.cidr", "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", show(v.Cidr))
 	case prefix.Addr().BitLen()-prefix.Bits() < 2:
-		d.complain("spec.cidr", "as 10.90.0.0/16", "%s has no room for machines", show(v.Cidr))
+		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s has no room for machines", show(v.Cidr))
 	case prefix.Addr().IsLoopback() || prefix.Addr().IsMulticast() || prefix.Bits() == 0:
-		d.complain("spec.cidr", "as 10.90.0.0/16", "%s is not a range for machines", show(v.Cidr))
+		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s is not a usable address range", show(v.Cidr))
 	}
 	checkRoutes(d, v.GetRoutes(), prefix, "the vpn's own range")
 }
@@ -97,7 +97,7 @@ func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
 		}
 		switch {
 		case route.Addr().Is4In6():
-			d.complain(at("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4 range within IPv6", show(text))
+			d.complain(at("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", show(text))
 		case own.IsValid() && route.Overlaps(own) && route.Bits() >= own.Bits():
 			d.complain(at("spec.routes", i), "", "%s lies within %s %s", text, what, own)
 		}
@@ -107,7 +107,7 @@ func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
 func checkVpnPeer(d *document, p *provisionrv1.VpnPeerSpec) {
 	checkRoutes(d, p.GetRoutes(), netip.Prefix{}, "")
 	if key, err := base64.StdEncoding.DecodeString(p.GetPublicKey()); err == nil && len(key) == 32 && strings.Trim(string(key), "\x00") == "" {
-		d.complain("spec.publicKey", "44 characters, as `wg pubkey` prints", "is no key: all of it is zero")
+		d.complain("spec.publicKey", "44 characters, from `wg pubkey`", "is all zeros, which is not a valid key")
 	}
 }
 
@@ -133,7 +133,7 @@ func (s *set) ranges(docs []*document) {
 			}
 			for _, o := range owners {
 				if o.prefix.Overlaps(prefix) {
-					d.complain("spec.cidr", "use a range of its own", "%s overlaps with %s of %s", prefix, o.prefix, o.what)
+					d.complain("spec.cidr", "choose an unused range", "%s overlaps with %s of %s", prefix, o.prefix, o.what)
 					break
 				}
 			}
@@ -141,7 +141,7 @@ func (s *set) ranges(docs []*document) {
 		}
 		if spec := d.object.GetVpnPeer().GetSpec(); spec.GetPublicKey() != "" {
 			if first, ok := keys[spec.PublicKey]; ok {
-				d.complain("spec.publicKey", "every device has a key of its own", "is that of peer %s", first)
+				d.complain("spec.publicKey", "each device needs its own key", "is already used by peer %s", first)
 			}
 			keys[spec.PublicKey] = Name(d.object)
 			if vpn := s.objects["Vpn/"+spec.GetVpn()]; vpn != nil {

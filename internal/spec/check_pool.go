@@ -32,10 +32,10 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 		return
 	}
 	if spec.MinSize != nil && spec.GetMinSize() > largest(spec) {
-		d.complain("spec.minSize", "", "is %d, but the pool has only size %d", spec.GetMinSize(), spec.Size)
+		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), spec.Size)
 	}
 	if spec.KeepSize && spec.Size > 0 {
-		d.complain("spec.size", "remove one of them", "cannot be given together with keepSize")
+		d.complain("spec.size", "remove one of them", "cannot be combined with keepSize")
 	}
 	checkMachines(d, spec)
 	checkRelease(d, spec.GetOs())
@@ -57,7 +57,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	}
 	for i, s := range spec.GetNtp().GetPools() {
 		if _, err := netip.ParseAddr(s); err == nil || !isHost(s) {
-			d.complain(at("spec.ntp.pools", i), "as 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", show(s))
+			d.complain(at("spec.ntp.pools", i), "for example 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", show(s))
 		}
 	}
 	checkFirewall(d, spec)
@@ -90,16 +90,16 @@ func largest(s *provisionrv1.PoolSpec) uint32 {
 
 func checkRelease(d *document, os *provisionrv1.OperatingSystem) {
 	if strings.ContainsFunc(os.GetRelease(), func(r rune) bool { return r <= ' ' || r > '~' }) {
-		d.complain("spec.os.release", `as "12"`, "%s is not a release", show(os.GetRelease()))
+		d.complain("spec.os.release", `for example "12"`, "%s is not a release", show(os.GetRelease()))
 	}
 }
 
 // checkLabel complains about the name of an object that cannot be one.
 func checkLabel(d *document, path, name, what string) {
 	if toLabel(name) != name || name == "" {
-		hint := "small letters, digits and hyphens"
+		hint := "lower-case letters, digits and hyphens"
 		if label := toLabel(name); label != "" {
-			hint = "as " + label
+			hint = "for example " + label
 		}
 		d.complain(path, hint, "%s is not the name of a %s", show(name), what)
 	}
@@ -112,7 +112,7 @@ func checkAliases(d *document, pool string, aliases []string) {
 		case a == pool:
 			d.complain(at("spec.aliases", i), "remove it", "%s is the pool's own name, which is always an alias", show(a))
 		case looksLikeSlot.MatchString(a):
-			d.complain(at("spec.aliases", i), "names that end in a hyphen and a number are the machines'", "%s looks like the name of a machine", show(a))
+			d.complain(at("spec.aliases", i), "names ending in a hyphen and a number are reserved for machines", "%s looks like the name of a machine", show(a))
 		}
 	}
 }

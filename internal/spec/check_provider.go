@@ -71,7 +71,7 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 			checkRegion(d, "spec.aws.region", a.GetRegion(), awsRegion, awsZone, "eu-central-1")
 		}
 		if a.GetRoleArn() != "" && !awsRole.MatchString(a.GetRoleArn()) {
-			d.complain("spec.aws.roleArn", "as arn:aws:iam::123456789012:role/provisionr", "%s is not the ARN of a role", show(a.GetRoleArn()))
+			d.complain("spec.aws.roleArn", "for example arn:aws:iam::123456789012:role/provisionr", "%s is not the ARN of a role", show(a.GetRoleArn()))
 		}
 		checkLine(d, "spec.aws.profile", a.GetProfile())
 		checkEndpoint(d, "spec.aws.ec2", a.GetEc2())
@@ -83,7 +83,7 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 		}
 		checkEndpoint(d, "spec.gce.compute", t.Gce.GetCompute())
 		if t.Gce.GetUnauthenticated() && t.Gce.GetCompute().GetUrl() == "" {
-			d.complain("spec.gce.unauthenticated", "give compute.url of the server that wants none", "Google's own API wants credentials")
+			d.complain("spec.gce.unauthenticated", "remove it, or set compute.url to an endpoint that needs no credentials", "Google's API requires credentials")
 		}
 	case *provisionrv1.ProviderSpec_Openstack:
 		checkLine(d, "spec.openstack.cloud", t.Openstack.GetCloud())
@@ -103,10 +103,10 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 		lower := strings.ToLower(key)
 		switch {
 		case !Cloud(ProviderKind(p)):
-			d.complain("spec.tags", "remove it", "a provider of kind %s tags nothing", ProviderKind(p))
+			d.complain("spec.tags", "remove it", "a provider of kind %s does not support tags", ProviderKind(p))
 			return
 		case lower == "name" || strings.HasPrefix(lower, "provisionr-") || strings.HasPrefix(lower, "aws:"):
-			d.complain(under("spec.tags", key), "use another key", "is what machines are found by, or the cloud's own")
+			d.complain(under("spec.tags", key), "use another key", "is reserved by Provisionr or the cloud")
 		}
 	}
 	if owner := Owner(p); owner != "" && toLabel(owner) != owner {
@@ -120,15 +120,15 @@ func checkRegion(d *document, path, region string, good, zone *regexp.Regexp, ex
 		return
 	}
 	if z := zone.FindStringSubmatch(region); z != nil {
-		d.complain(path, "write "+z[1]+", and the zone into spec.placement.zones of the pools", "%s is a zone, not a region", show(region))
+		d.complain(path, "write "+z[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", show(region))
 		return
 	}
-	d.complain(path, "as "+example, "%s is not a region", show(region))
+	d.complain(path, "for example "+example, "%s is not a region", show(region))
 }
 
 func checkLine(d *document, path, text string) {
 	if hasControl(text) || strings.TrimSpace(text) != text {
-		d.complain(path, "", "%s has spaces around it or a control character in it", show(text))
+		d.complain(path, "", "%s has surrounding spaces or contains a control character", show(text))
 	}
 }
 
@@ -137,19 +137,19 @@ func checkEndpoint(d *document, path string, e *provisionrv1.Endpoint) {
 	if e == nil {
 		return
 	}
-	const example = "as https://cloud.example.com:8443"
+	const example = "for example https://cloud.example.com:8443"
 	u, err := url.Parse(e.GetUrl())
 	switch {
 	case e.GetUrl() == "":
 	case err != nil || u.Hostname() == "" || !isHost(u.Hostname()):
-		d.complain(path+".url", example, "%s is not an http or https address", show(e.GetUrl()))
+		d.complain(path+".url", example, "%s is not an http or https URL", show(e.GetUrl()))
 	case u.User != nil:
 		// The value is not shown: it holds a password.
-		d.complain(path+".url", "credentials stay on the servers: see docs/providers.md", "has a user or password in it")
+		d.complain(path+".url", "credentials stay on the servers: see docs/providers.md", "contains a user name or password")
 	case u.RawQuery != "" || u.Fragment != "":
 		d.complain(path+".url", example, "%s has a query or fragment", show(e.GetUrl()))
 	case u.Scheme == "http" && e.GetCa() != "":
-		d.complain(path+".ca", "use https, or remove ca", "an http address proves nothing by certificates")
+		d.complain(path+".ca", "use https, or remove ca", "has no effect with an http URL")
 	}
 	if e.GetCa() != "" {
 		checkCertificates(d, path+".ca", e.GetCa())
@@ -170,7 +170,7 @@ func checkCertificates(d *document, path, text string) {
 		case block == nil:
 			return
 		case strings.Contains(block.Type, "PRIVATE KEY"):
-			d.complain(path, "remove it, and consider it known to others", "holds a private key")
+			d.complain(path, "remove it, and treat the key as compromised", "holds a private key")
 			return
 		case block.Type != "CERTIFICATE":
 			d.complain(path, hint, "holds %s, not a certificate", show(block.Type))

@@ -17,7 +17,7 @@ const maxChecking = 10 * time.Minute
 func checkRollout(d *document, p *provisionrv1.RolloutPolicy) {
 	checkCommand(d, "spec.rollout.last", p.GetLast())
 	checkCommand(d, "spec.rollout.beforeLeaving", p.GetBeforeLeaving())
-	d.notEmpty("spec.rollout.windows", len(p.GetWindows()), "leave it out for any time; `provisionr rollout pause POOL` keeps working machines from being interrupted")
+	d.notEmpty("spec.rollout.windows", len(p.GetWindows()), "omit it to allow any time; to stop all interruptions, run `provisionr rollout pause POOL`")
 	for i, w := range p.GetWindows() {
 		d.notEmpty(join(at("spec.rollout.windows", i), "days"), len(w.GetDays()), "leave it out for every day")
 		if zone := w.GetTimezone(); zone != "" && !timezoneExists(zone) {
@@ -36,13 +36,13 @@ func checkCommand(d *document, path string, command []string) {
 	switch {
 	case len(command) == 0:
 	case command[0] == "":
-		d.complain(at(path, 0), "as [systemctl, is-active, nginx]", "must be a program")
+		d.complain(at(path, 0), "for example [systemctl, is-active, nginx]", "must be a program")
 	case len(command) == 1 && strings.ContainsAny(command[0], " |;&<>$"):
-		d.complain(at(path, 0), "write each word as an item, or [sh, -c, "+show(command[0])+"]", "is no program: a command is run without a shell")
+		d.complain(at(path, 0), "make each argument a list item, or use [sh, -c, "+show(command[0])+"]", "is not a program name: commands run without a shell")
 	}
 	for i, word := range command {
 		if strings.ContainsRune(word, 0) {
-			d.complain(at(path, i), "", "has a zero character in it")
+			d.complain(at(path, i), "", "contains a NUL character")
 		}
 	}
 }
@@ -56,7 +56,7 @@ func checkChecks(d *document, checks []*provisionrv1.Check) {
 		checkExpected(d, p, c)
 		if c.Http != "" {
 			if u, err := url.Parse(c.Http); err != nil || u.Hostname() == "" || hasControl(c.Http) {
-				d.complain(join(p, "http"), "as http://localhost:8080/health", "%s is not an http or https address", show(c.Http))
+				d.complain(join(p, "http"), "for example http://localhost:8080/health", "%s is not an http or https URL", show(c.Http))
 			}
 		}
 		timeout := checkTimeout
@@ -64,7 +64,7 @@ func checkChecks(d *document, checks []*provisionrv1.Check) {
 			timeout = c.Timeout.AsDuration()
 		}
 		if most := timeout * time.Duration(c.Retries+1); most > maxChecking {
-			d.complain(join(p, "retries"), "give fewer retries or a shorter timeout", "makes the check take up to %s, but it must be done within %s", FormatDuration(most), FormatDuration(maxChecking))
+			d.complain(join(p, "retries"), "use fewer retries or a shorter timeout", "lets the check take up to %s, but the limit is %s", FormatDuration(most), FormatDuration(maxChecking))
 		}
 	}
 }
@@ -82,9 +82,9 @@ func checkQuestion(d *document, p string, c *provisionrv1.Check) {
 	}
 	switch {
 	case len(given) == 0 && !d.failed[p] && !d.misspelt[p]:
-		d.complain(p, "give command, tcp, http or dns, as command: [systemctl, is-active, nginx]", "asks nothing")
+		d.complain(p, "set command, tcp, http or dns, for example command: [systemctl, is-active, nginx]", "has nothing to check")
 	case len(given) > 1:
-		d.complain(join(p, given[1]), "make two checks of them", "cannot be given together with %s", given[0])
+		d.complain(join(p, given[1]), "split them into two checks", "cannot be combined with %s", given[0])
 	}
 }
 
@@ -93,10 +93,10 @@ func checkExpected(d *document, p string, c *provisionrv1.Check) {
 	switch {
 	case c.Expect == "":
 	case c.Tcp > 0:
-		d.complain(join(p, "expect"), "remove it, or ask by a command", "a port that takes connections says nothing")
+		d.complain(join(p, "expect"), "remove it, or use a command check", "a tcp check has no output to match")
 	case c.Dns != "":
 		if _, err := netip.ParseAddr(c.Expect); err != nil {
-			d.complain(join(p, "expect"), "as 10.88.0.7", "%s is not an address, which is what a name stands for", show(c.Expect))
+			d.complain(join(p, "expect"), "for example 10.88.0.7", "%s is not an IP address, which a dns check requires", show(c.Expect))
 		}
 	}
 }

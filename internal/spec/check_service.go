@@ -42,7 +42,7 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 	for i, s := range services {
 		p := at("spec.services", i)
 		if UnitName(s.Name) == "provisionr-agent.service" {
-			d.complain(join(p, "name"), "", "the agent is not a service of the pool")
+			d.complain(join(p, "name"), "", "the agent cannot be managed as a pool service")
 		}
 		checkUnit(d, p, s)
 		d.unique(join(p, "restartOn"), len(s.RestartOn), func(j int) (string, string) { return "", s.RestartOn[j] })
@@ -76,10 +76,10 @@ func checkUnit(d *document, p string, s *provisionrv1.Service) {
 		}
 	}
 	if name := UnitName(s.Name); strings.Contains(name, "@.") && s.Content == nil && s.Override == nil && !s.Masked {
-		d.complain(join(p, "name"), "name what is to run, as "+strings.Replace(name, "@.", "@1.", 1), "%s is a template, which does not run itself", show(s.Name))
+		d.complain(join(p, "name"), "list an instance, for example "+strings.Replace(name, "@.", "@1.", 1), "%s is a template unit, which cannot be started", show(s.Name))
 	}
 	if s.Content != nil && s.Override != nil {
-		d.complain(join(p, "override"), "write it into content", "a unit whose content is given needs no override")
+		d.complain(join(p, "override"), "move the settings into content", "cannot be combined with content")
 	}
 	for _, text := range []struct {
 		field string
@@ -96,9 +96,9 @@ func checkUnit(d *document, p string, s *provisionrv1.Service) {
 		}
 		switch {
 		case strings.ContainsRune(*text.is, 0):
-			d.complain(join(p, text.field), "", "has a zero character in it")
+			d.complain(join(p, text.field), "", "contains a NUL character")
 		case !strings.HasPrefix(first, "["):
-			d.complain(join(p, text.field), "begin with a section, as [Service]", "is not a unit of systemd")
+			d.complain(join(p, text.field), "begin with a section, for example [Service]", "is not a systemd unit file")
 		}
 	}
 }

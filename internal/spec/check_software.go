@@ -16,7 +16,7 @@ func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
 	for i, r := range spec.Repositories {
 		p := at("spec.repositories", i)
 		if r.SignedBy != "" && !strings.Contains(r.SignedBy, "-----END PGP PUBLIC KEY BLOCK-----") {
-			d.complain(join(p, "signedBy"), "paste the key with its first and last line", "the key block has no end")
+			d.complain(join(p, "signedBy"), "paste the whole key, including its BEGIN and END lines", "the key has no END line")
 		}
 		for j, uri := range r.Uris {
 			checkLine(d, at(join(p, "uris"), j), uri)
@@ -28,7 +28,7 @@ func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
 		case usesDnf(distribution) && len(r.Components) > 0:
 			d.complain(join(p, "components"), "remove it", "repositories of %s have no components", distribution)
 		case (distribution == "debian" || distribution == "ubuntu") && len(r.Suites) == 0:
-			d.complain(join(p, "suites"), "as suites: [bookworm], or [stable/] for a repository without suites", "is missing")
+			d.complain(join(p, "suites"), "for example suites: [bookworm], or [stable/] for a repository without suites", "is missing")
 		}
 		for j, suite := range r.Suites {
 			if strings.HasSuffix(suite, "/") && len(r.Components) > 0 {
@@ -53,7 +53,7 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 			d.complain(join(at, "hold"), "remove hold or absent", "an absent package cannot be held")
 		}
 		if p.Absent && p.Repository != "" {
-			d.complain(join(at, "repository"), "remove repository or absent", "an absent package comes from nowhere")
+			d.complain(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
 		}
 		if p.Repository != "" && !slices.Contains(repositories, p.Repository) {
 			hint := near(p.Repository, repositories)
@@ -74,10 +74,10 @@ func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
 			checkLine(d, at(join(p, "urls"), j), url)
 		}
 		if v.Strip > 0 && !v.Extract {
-			d.complain(join(p, "strip"), "add extract: true", "only an archive that is extracted has directories")
+			d.complain(join(p, "strip"), "add extract: true", "applies only to extracted archives")
 		}
 		if v.Extract && (systemDirectory(v.Path) || sharedDirectory(v.Path)) {
-			d.complain(join(p, "path"), "as /opt/kafka", "%s would be replaced as a whole, and it is not the archive's alone", v.Path)
+			d.complain(join(p, "path"), "for example /opt/kafka", "%s is a shared directory, and extracting would replace all of it", v.Path)
 		}
 	}
 }

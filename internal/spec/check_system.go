@@ -46,12 +46,12 @@ func checkSystem(d *document, spec *provisionrv1.PoolSpec) {
 		if ok {
 			modifier = "@" + modifier
 		}
-		d.complain("spec.locale", "as "+language+".UTF-8"+modifier, "%s does not say its character set", show(locale))
+		d.complain("spec.locale", "for example "+language+".UTF-8"+modifier, "%s has no character set", show(locale))
 	}
 	if swap := spec.Swap; swap != nil {
 		switch {
 		case swap.SizeMib == 0 && swap.Path != "":
-			d.complain("spec.swap.path", "give sizeMib, or remove path", "a machine that does not swap has no swap file")
+			d.complain("spec.swap.path", "set sizeMib, or remove path", "has no effect when swap is disabled")
 		case swap.Path != "":
 			checkPath(d, "spec.swap.path", swap.Path, spec)
 		}
@@ -75,13 +75,13 @@ func checkSysctl(d *document, spec *provisionrv1.PoolSpec) {
 		file := sysctlPath(name)
 		switch before, twice := first[file]; {
 		case path.Clean("/"+file) != "/"+file || strings.Contains(name, "..") || strings.Contains(name, "./") || strings.Contains(name, "/."):
-			d.complain(p, "as vm.swappiness or net/ipv4/conf/eth0.100/forwarding", "%s is not the name of a kernel parameter", show(name))
+			d.complain(p, "for example vm.swappiness or net/ipv4/conf/eth0.100/forwarding", "%s is not the name of a kernel parameter", show(name))
 		case !strings.Contains(file, "/"):
-			d.complain(p, "as vm.swappiness", "%s is a directory of kernel parameters", show(name))
+			d.complain(p, "for example vm.swappiness", "%s is a directory of kernel parameters", show(name))
 		case twice:
 			d.complain(p, "", "%s is given twice, first as %s", show(name), before)
 		case file == "net/ipv4/ip_forward" && spec.Sysctl[name] == "0" && (spec.GetVpn().GetGateway() || spec.GetVpn().GetRelay()):
-			d.complain(p, "remove it", "a gateway or relay of a vpn has to forward")
+			d.complain(p, "remove it", "a VPN gateway or relay needs IP forwarding")
 		default:
 			first[file] = name
 		}
@@ -112,11 +112,11 @@ func checkFilesystems(d *document, spec *provisionrv1.PoolSpec) {
 			}
 		}
 		if systemDirectory(f.Path) {
-			d.complain(join(p, "path"), "as /data or /var/lib/postgresql", "%s belongs to the operating system", f.Path)
+			d.complain(join(p, "path"), "for example /data or /var/lib/postgresql", "%s belongs to the operating system", f.Path)
 		}
 		for _, dir := range oursBelow() {
 			if f.Path == dir || strings.HasPrefix(f.Path, dir+"/") || f.Path != "/" && strings.HasPrefix(dir, f.Path+"/") {
-				d.complain(join(p, "path"), "", "%s holds what Provisionr itself needs before disks are mounted", f.Path)
+				d.complain(join(p, "path"), "", "%s contains files that Provisionr needs before disks are mounted", f.Path)
 			}
 		}
 		d.unique(join(p, "options"), len(f.Options), func(j int) (string, string) { return "", f.Options[j] })

@@ -84,14 +84,14 @@ func (d *decoder) identify(root *yaml.Node) bool {
 
 func (d *decoder) unknownKind(name string) {
 	if instead, ok := notWritten(name); ok {
-		d.complain("kind", instead, "%s cannot be written", show(name))
+		d.complain("kind", instead, "%s cannot be declared in a manifest", show(name))
 		return
 	}
 	hint := "one of " + list(Kinds())
 	if near := nearest(name, Kinds()); near != "" {
 		hint = "did you mean " + near + "?"
 	}
-	d.complain("kind", hint, "there is no kind %s", show(name))
+	d.complain("kind", hint, "unknown kind %s", show(name))
 }
 
 // follow resolves aliases and counts nodes. It returns nil, after a complaint, where a bound is passed.
@@ -101,14 +101,14 @@ func (d *decoder) follow(node *yaml.Node, path string) *yaml.Node {
 	}
 	for hops := 0; node.Kind == yaml.AliasNode; hops++ {
 		if hops > maxDepth || node.Alias == nil {
-			d.complain(path, "", "the alias leads nowhere")
+			d.complain(path, "", "the YAML alias cannot be resolved")
 			return nil
 		}
 		node = node.Alias
 	}
 	if d.nodes++; d.nodes > maxNodes {
 		d.full = true
-		d.complainAt(where(node), path, "write less, or use fewer aliases", "the document is larger than %d values", maxNodes)
+		d.complainAt(where(node), path, "split the document, or use fewer YAML aliases", "the document is larger than %d values", maxNodes)
 		return nil
 	}
 	return node
@@ -134,10 +134,10 @@ func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, 
 		case field == nil:
 			d.unknownField(key, m.Descriptor(), path)
 		case OutputOnly(field):
-			d.complainAt(where(key), join(path, key.Value), "remove it: Provisionr writes this field", "cannot be set")
+			d.complainAt(where(key), join(path, key.Value), "remove it: the server sets this field", "cannot be set")
 		default:
 			if other := sibling(m, field); other != "" {
-				d.complainAt(where(key), join(path, key.Value), "remove one of them", "cannot be given together with %s", other)
+				d.complainAt(where(key), join(path, key.Value), "remove one of them", "cannot be combined with %s", other)
 				continue
 			}
 			d.field(value, m, field, join(path, key.Value), depth+1)
@@ -164,7 +164,7 @@ func (d *decoder) key(key, value *yaml.Node, path string, seen map[string]positi
 		d.complainAt(where(key), path, "write the fields out, or use an alias for a whole value", "merge keys are not supported")
 		return false
 	case key.Kind != yaml.ScalarNode:
-		d.complainAt(where(key), path, "", "a field name must be a word, not %s", describe(key))
+		d.complainAt(where(key), path, "", "a field name must be a string, not %s", describe(key))
 		return false
 	}
 	p := full(key.Value)
@@ -189,7 +189,7 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 			names = append(names, f.JSONName())
 		}
 	}
-	hint := "fields here: " + list(names)
+	hint := "valid fields: " + list(names)
 	if near := nearest(key.Value, names); near != "" {
 		hint = fmt.Sprintf("did you mean %s?", near)
 		d.failed[join(path, near)] = true // that it is missing is this very mistake
@@ -241,7 +241,7 @@ func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.F
 
 func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string) {
 	if node.Kind != yaml.MappingNode {
-		d.complain(path, "", "must be keys with values, not %s", describe(node))
+		d.complain(path, "", "must be a map, not %s", describe(node))
 		return
 	}
 	entries, seen := m.Mutable(f).Map(), map[string]position{}

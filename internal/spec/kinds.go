@@ -57,15 +57,15 @@ func kinds() []kind {
 // notWritten are kinds that Provisionr makes, with what to do instead of writing one.
 func notWritten(name string) (instead string, ok bool) {
 	instead, ok = map[string]string{
-		"Machine":      "machines are made by their pool: change spec.size of the Pool",
-		"Slot":         "slots are made by their pool: change spec.size of the Pool",
+		"Machine":      "machines are created by their pool: change the Pool's spec.size",
+		"Slot":         "slots are created by their pool: change the Pool's spec.size",
 		"AddressClaim": "addresses are assigned by the Network",
 		"Event":        "events are written by the servers",
 		"Member":       "members join with `provisionr server --join`",
 		"Token":        "tokens are made with `provisionr token create`",
 		"WorkflowRun":  "runs are started with `provisionr workflow run NAME`",
 		"ZoneKey":      "DNSSEC keys are made by the servers: set spec.dnssec of the Zone",
-		"Secret":       "a secret is never written into a manifest: set it with `provisionr secret set NAME`, and refer to it by its name",
+		"Secret":       "create it with `provisionr secret set NAME`, and refer to it by name",
 	}[name]
 	return instead, ok
 }

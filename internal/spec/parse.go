@@ -52,7 +52,7 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 		problems = append(problems, err...)
 	}
 	if len(docs) == 0 && len(problems) == 0 {
-		p := Problem{Message: "there is no object in it", Hint: "a manifest begins with apiVersion: " + APIVersion + " and kind: Pool"}
+		p := Problem{Message: "the manifest contains no objects", Hint: "a manifest begins with apiVersion: " + APIVersion + " and kind: Pool"}
 		if len(sources) > 0 {
 			p.File = sources[0].Name
 		}
@@ -125,7 +125,7 @@ func syntax(s Source, err error) Problem {
 	line := lineOf(s.Data, p.Line)
 	switch {
 	case strings.HasPrefix(line, "```"):
-		p.Hint = "remove the lines with ```, which belong to the page that this comes from"
+		p.Hint = "remove the Markdown fence lines (```)"
 	case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
 		p.Hint = "the line is indented with a tab: use spaces"
 	case strings.Contains(p.Message, "cannot start any token"):
@@ -133,7 +133,7 @@ func syntax(s Source, err error) Problem {
 	case strings.Contains(p.Message, "mapping values are not allowed"):
 		p.Hint = "check the indentation, and quote a value that has a colon and a space in it"
 	case strings.Contains(p.Message, "did not find expected"):
-		p.Hint = "check the indentation: fields of one object begin in one column"
+		p.Hint = "check the indentation: the fields of an object must line up"
 	}
 	if m := unknownAnchor.FindStringSubmatch(p.Message); m != nil {
 		before, _, _ := bytes.Cut(s.Data, []byte("*"+m[1]))

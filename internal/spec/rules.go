@@ -78,7 +78,7 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 	rule := v.Proto.GetRuleId()
 	if field == nil {
 		if rule == "required" {
-			return "says nothing of its type", "give one of the fields that say it, as local: {}"
+			return "has no type", "set one of the type fields, for example local: {}"
 		}
 		return v.Proto.GetMessage(), ""
 	}
@@ -109,25 +109,25 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 		return "must not be empty", ""
 	case "string.ip_prefix":
 		if p, err := netip.ParsePrefix(value); err == nil {
-			return show(value) + " has bits set after its prefix", "as " + p.Masked().String()
+			return show(value) + " has host bits set", "for example " + p.Masked().String()
 		}
-		return fmt.Sprintf("must be a range of addresses, not %s", show(value)), `as "10.88.0.0/24"`
+		return fmt.Sprintf("must be a CIDR range, not %s", show(value)), `for example "10.88.0.0/24"`
 	case "string.ip":
 		return fmt.Sprintf("must be an IPv4 or IPv6 address, not %s", show(value)), ""
 	case "string.ip_with_prefixlen":
-		return fmt.Sprintf("must be an address with the length of its prefix, not %s", show(value)), `as "192.0.2.7/24"`
+		return fmt.Sprintf("must be an address with a prefix length, not %s", show(value)), `for example "192.0.2.7/24"`
 	case "repeated.min_items":
 		return fmt.Sprintf("needs at least %s item", limit), requiredHint(field)
 	case "repeated.max_items", "map.max_pairs":
 		return fmt.Sprintf("has more than %s items", limit), ""
 	case "repeated.unique":
-		return "has an item twice", ""
+		return "contains a duplicate item", ""
 	case "uint32.gte_lte", "uint32.gte":
 		if r, err := protovalidate.ResolveFieldRules(field); err == nil {
 			return fmt.Sprintf("is %s, but must be %d to %d", value, r.GetUint32().GetGte(), r.GetUint32().GetLte()), ""
 		}
 	case "uint32.lte":
-		return fmt.Sprintf("is %s, but the most is %s", value, limit), ""
+		return fmt.Sprintf("is %s, but the maximum is %s", value, limit), ""
 	case "enum.not_in":
 		return "is missing", requiredHint(field)
 	}

@@ -21,7 +21,7 @@ func asSaved(s Source) ([]byte, *Problem) {
 		before := s.Data[:at]
 		return nil, &Problem{
 			File: s.Name, Line: 1 + bytes.Count(before, []byte("\n")), Column: at - bytes.LastIndexByte(before, '\n'),
-			Message: "the file is not saved as UTF-8", Hint: "save it again with the encoding UTF-8; this may be Windows-1252 or Latin-1",
+			Message: "the file is not saved as UTF-8", Hint: "convert it to UTF-8; it may be Windows-1252 or Latin-1",
 		}
 	}
 	if bytes.Contains(s.Data, []byte("\n"+byteOrderMark)) {
@@ -51,7 +51,7 @@ func explainSpaces(s Source, problems Problems) {
 		// The parser may name the line after the one that it stumbles over.
 		for _, n := range []int{problems[i].Line, problems[i].Line - 1} {
 			if problems[i].File == s.Name && n > 0 && n <= len(lines) && strings.Contains(lines[n-1], noBreakSpace) {
-				problems[i].Hint = "there is a no-break space in the line, as pages and word processors have it: type an ordinary one in its place"
+				problems[i].Hint = "the line contains a no-break space, probably from a web page or word processor: replace it with a normal space"
 				break
 			}
 		}

@@ -23,11 +23,11 @@ func describe(n *yaml.Node) string {
 	case nullTag:
 		return "nothing"
 	case strTag:
-		return "the text " + show(n.Value)
+		return "the string " + show(n.Value)
 	case intTag, floatTag:
 		return "the number " + n.Value
 	case boolTag:
-		return "the truth value " + n.Value
+		return "the boolean " + n.Value
 	case timestampTag:
 		return "the date " + n.Value
 	}
@@ -75,14 +75,14 @@ func (d *decoder) text(n *yaml.Node, path string) (protoreflect.Value, bool) {
 	switch n.ShortTag() {
 	case strTag, intTag, floatTag, boolTag, timestampTag:
 		if strings.ContainsRune(n.Value, '\x00') {
-			d.complain(path, "", "must not hold a zero byte")
+			d.complain(path, "", "must not contain a NUL character")
 			return protoreflect.Value{}, false
 		}
 		return protoreflect.ValueOfString(n.Value), true
 	case nullTag:
-		d.complain(path, "write its text, or remove the field", "must be a text, not nothing")
+		d.complain(path, "add a value, or remove the field", "must be a string, not null")
 	default:
-		d.complain(path, "remove the tag", "must be a text, not %s", describe(n))
+		d.complain(path, "remove the tag", "must be a string, not %s", describe(n))
 	}
 	return protoreflect.Value{}, false
 }
@@ -112,7 +112,7 @@ func (d *decoder) integer(n *yaml.Node, f protoreflect.FieldDescriptor, path str
 	if _, err := strconv.ParseInt(text, 10, 64); n.ShortTag() != intTag && err != nil && !errors.Is(err, strconv.ErrRange) {
 		hint := ""
 		if unit := unitOf(f); unit != "" {
-			hint = "in " + unit + ", or with a unit, as 2GiB"
+			hint = "in " + unit + ", or with a unit, for example 2GiB"
 		}
 		d.complain(path, hint, "must be a whole number, not %s", describe(n))
 		return protoreflect.Value{}, false
@@ -205,7 +205,7 @@ func EnumNames(e protoreflect.EnumDescriptor) []string {
 }
 
 func (d *decoder) duration(n *yaml.Node, m protoreflect.Message, path string) bool {
-	const form = `write a number with its unit, as "30s", "5m" or "1h30m"`
+	const form = `write a number with its unit, for example "30s", "5m" or "1h30m"`
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != strTag {
 		d.complain(path, form, "must be a duration, not %s", describe(n))
 		return false

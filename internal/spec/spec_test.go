@@ -148,7 +148,7 @@ func TestValidateTellsObjectAndPath(t *testing.T) {
 	o.GetPool().Spec.Safety = &provisionrv1.Safety{SilentAfter: durationpb.New(1)}
 	err := spec.Validate(o)
 	want := "Pool/app: spec.safety.silentAfter: is 1ns, but must be at least 5s and at most 24h\n" +
-		"Pool/app: spec.files[0].path: /etc/hosts is written by Provisionr or the system (machine names come from the cluster's DNS; put other names into a Zone)\n" +
+		"Pool/app: spec.files[0].path: /etc/hosts is managed by Provisionr or the system (machine names come from the cluster's DNS; put other names into a Zone)\n" +
 		"Pool/app: spec.services[0].restartOn[0]: \"/etc/app/app.conf\" is not a file of this pool (declare it in spec.files)"
 	if !errs.Is(err, errs.Invalid) || err.Error() != want {
 		t.Errorf("got %v", err)

@@ -69,7 +69,7 @@ func TestAsEditorsSaveIt(t *testing.T) {
 		"joined":             {typed + "---\n\ufeff" + strings.Replace(typed, "web", "db", 1), ""},
 		"latin-1":            {typed + "  files: [{path: /etc/motd, content: \"Gr\xfc\xdfe\"}]\n", "web.yaml:7:41: the file is not saved as UTF-8"},
 		"space from a page":  {strings.Replace(typed, "size: 2", "size:\u00a02", 1), "no-break space"},
-		"fence from a page":  {"```yaml\n" + typed + "```\n", "remove the lines with ```"},
+		"fence from a page":  {"```yaml\n" + typed + "```\n", "remove the Markdown fence lines"},
 		"tab":                {strings.Replace(typed, "  size", "\tsize", 1), "indented with a tab"},
 		"indent from a page": {strings.Replace(typed, "  size", "\u00a0\u00a0size", 1), "no-break space"},
 	} {

@@ -23,12 +23,12 @@ func (a *Actor) as(ctx context.Context, who *provisionrv1.Caller) (context.Conte
 	if who.GetKind() == "user" {
 		user := a.base.State.Read().User(who.GetName())
 		if user == nil || user.GetSpec().GetDisabled() || user.GetMetadata().GetDeleted() != nil {
-			return nil, errs.New(errs.Denied, "user %s, who started the run, may do nothing any more", who.GetName())
+			return nil, errs.New(errs.Denied, "user %s, who started the run, has been disabled or deleted", who.GetName())
 		}
 		caller.Role = min(caller.GetRole(), user.GetSpec().GetRole())
 	}
 	if caller.GetRole() < provisionrv1.Role_ROLE_OPERATOR {
-		return nil, errs.New(errs.Denied, "%s, who started the run, has the role %s by now", who.GetName(), state.RoleName(caller.GetRole()))
+		return nil, errs.New(errs.Denied, "%s, who started the run, now has only the role %s", who.GetName(), state.RoleName(caller.GetRole()))
 	}
 	return auth.NewContext(ctx, &auth.Session{Caller: caller, Credential: "workflow"}), nil
 }

@@ -33,7 +33,7 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 	}
 	if req.Address == "" && m.GetStatus().GetAddress() == "" {
 		return nil, errs.New(errs.Invalid, "cannot adopt %s: its address is not known", m.GetSpec().GetSlot()).
-			WithHint("give the machine's address in network %s, as --address 192.0.2.7", m.GetSpec().GetNetwork())
+			WithHint("pass the machine's address in network %s, for example --address 192.0.2.7", m.GetSpec().GetNetwork())
 	}
 	if req.Address != "" {
 		if m, err = s.assign(ctx, snapshot, m, req); err != nil {
@@ -52,11 +52,11 @@ func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 	slot, status := m.GetSpec().GetSlot(), m.GetStatus()
 	if kind := kindOf(snapshot, m); kind != "static" {
 		return errs.New(errs.Unsupported, "cannot adopt %s: its provider %s is of kind %s", slot, m.GetSpec().GetProvider(), kind).
-			WithHint("machines of a provider of kind static are adopted: see docs/providers.md")
+			WithHint("adoption requires a provider of kind static: see docs/providers.md")
 	}
 	if status.GetSessionSeen() {
 		return errs.New(errs.Conflict, "cannot adopt %s: it has joined already", slot).
-			WithHint("`provisionr delete machine %s` lets it go, and its slot waits for another", slot)
+			WithHint("`provisionr delete machine %s` frees the slot for another machine", slot)
 	}
 	switch status.GetPhase() {
 	case provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING:
@@ -64,10 +64,10 @@ func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 			return nil
 		}
 	case provisionrv1.Phase_PHASE_PENDING:
-		return errs.New(errs.Unavailable, "cannot adopt %s yet: the servers have only just planned it", slot).WithHint("try again in a second")
+		return errs.New(errs.Unavailable, "cannot adopt %s yet: its slot is still being prepared", slot).WithHint("try again in a second")
 	}
-	return errs.New(errs.Conflict, "cannot adopt %s: it does not wait for a machine", slot).
-		WithHint("`provisionr describe machine %s` says what it is at", slot)
+	return errs.New(errs.Conflict, "cannot adopt %s: the slot is not waiting for a machine", slot).
+		WithHint("`provisionr describe machine %s` shows its state", slot)
 }
 
 // assign commits the machine's address.
@@ -80,8 +80,8 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 	address = address.Unmap()
 	n := snapshot.Network(network)
 	if !inside(n.GetSpec(), address) {
-		return nil, errs.New(errs.Invalid, "cannot adopt %s: %s is no machine's address of network %s, %s", m.GetSpec().GetSlot(), address, network, n.GetSpec().GetCidr()).
-			WithHint("give the address that other machines of the network reach it by")
+		return nil, errs.New(errs.Invalid, "cannot adopt %s: %s is not a usable address in network %s, %s", m.GetSpec().GetSlot(), address, network, n.GetSpec().GetCidr()).
+			WithHint("use the address at which other machines in the network reach it")
 	}
 	if address.String() == m.GetStatus().GetAddress() {
 		return m, nil

@@ -61,8 +61,8 @@ func unlisted(name string, err error) error {
 	if k := provider.KindOf(err); k == provider.Unauthorized || k == provider.Invalid {
 		kind = errs.Conflict
 	}
-	return errs.New(kind, "cannot audit provider %s: it gave no complete list: %w", name, err).
-		WithHint("nothing is known of its machines now, which is not the same as their absence")
+	return errs.New(kind, "cannot audit provider %s: its listing is incomplete: %w", name, err).
+		WithHint("its machines may still be running; try again when the provider responds")
 }
 
 // ledger lines up what a provider has with the records: first the instances, as they were listed, then what has none.

@@ -27,7 +27,7 @@ func (s *clusterService) RotateAuthority(ctx context.Context, req *provisionrv1.
 		return nil, err
 	}
 	if keep < leastKeepAuthority {
-		return nil, errs.New(errs.Invalid, "cannot end the trust in the present key within %s: machines need %s to get new certificates", keep, leastKeepAuthority)
+		return nil, errs.New(errs.Invalid, "cannot retire the current key within %s: machines need %s to get new certificates", keep, leastKeepAuthority)
 	}
 	until := time.Now().Add(keep).Truncate(time.Second)
 	rotate := s.Authority.Rotate

@@ -55,7 +55,7 @@ func (b *base) poll(ctx context.Context, c provisionrv1.Consistency, t *tracker,
 	most := MaxWait
 	if wait != nil {
 		if err := wait.CheckValid(); err != nil || wait.AsDuration() < 0 {
-			return nil, errs.New(errs.Invalid, "cannot wait: wait is not a duration above zero")
+			return nil, errs.New(errs.Invalid, "cannot wait: wait must be a valid, non-negative duration")
 		}
 		most = min(most, wait.AsDuration())
 	}
@@ -110,7 +110,7 @@ const maxRequestID = 64
 func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	caller := auth.CallerOf(ctx)
 	if caller == nil {
-		return nil, errs.New(errs.Internal, "cannot write: nobody was authenticated")
+		return nil, errs.New(errs.Internal, "cannot write: the request is not authenticated")
 	}
 	if len(requestID) > maxRequestID {
 		return nil, errs.New(errs.Invalid, "cannot accept request_id: longer than %d bytes", maxRequestID)

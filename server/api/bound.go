@@ -33,10 +33,10 @@ func own(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 		switch {
 		case *owner == "":
 			return errs.New(errs.Invalid, "cannot apply Provider %q: spec.%s.owner is missing: it runs on the host of one member", spec.Name(o), spec.ProviderKind(p)).
-				WithHint("name one of %s", strings.Join(members, ", "))
+				WithHint("set owner to one of %s", strings.Join(members, ", "))
 		case !slices.Contains(members, *owner) && *owner != spec.Owner(before):
 			return errs.New(errs.Invalid, "cannot apply Provider %q: there is no member %q", spec.Name(o), *owner).
-				WithHint("name one of %s", strings.Join(members, ", "))
+				WithHint("set owner to one of %s", strings.Join(members, ", "))
 		}
 	}
 	return nil
@@ -67,8 +67,8 @@ func bound(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error
 	if machines == 0 {
 		return secondLocal(snapshot, after)
 	}
-	return errs.New(errs.Conflict, "cannot change %s of Provider %q: it has %d machines, which would not be found any more", what, name, machines).
-		WithHint("make another Provider, and have the pools move to it")
+	return errs.New(errs.Conflict, "cannot change %s of Provider %q: it has %d machines, which would no longer be found", what, name, machines).
+		WithHint("create another Provider and move the pools to it")
 }
 
 // secondLocal refuses another provider of system containers on a host: it would take the first one's for its own.

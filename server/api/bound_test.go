@@ -32,7 +32,7 @@ func TestOwners(t *testing.T) {
 	if owner := c.store.Read().Provider("vms").GetSpec().GetQemu().GetOwner(); owner != "a" {
 		t.Errorf("the owner is %q", owner)
 	}
-	if err := apply(providerOf("other", qemu("nobody"))); !errs.Is(err, errs.Invalid) || !strings.Contains(errs.HintOf(err), "name one of a") {
+	if err := apply(providerOf("other", qemu("nobody"))); !errs.Is(err, errs.Invalid) || !strings.Contains(errs.HintOf(err), "set owner to one of a") {
 		t.Errorf("%v", err)
 	}
 	c.member("b")

@@ -68,29 +68,28 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 	}
 	c.Losses = append(c.Losses, lost.lines("machines")...)
 	if n := passing(after, have); n > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("disks are kept from the next machine of each slot on: those of %d machines were made to go with them, with what is on them: "+
-			"copy that before these machines are replaced", n))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("keep applies only to new machines: the disks of %d existing machines are still deleted with them, so copy their data before they are replaced", n))
 	}
 	if deleted > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are deleted, with what is on their disks", deleted))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are deleted, along with the data on their disks", deleted))
 	}
 	if replaced > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are replaced, with what is on their disks: the change cannot be made in place", replaced))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are replaced, losing the data on their disks: the change cannot be made in place", replaced))
 	}
 	if before == nil && size == 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: give it some with spec.size or `provisionr scale %s SIZE`", name))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", name))
 	}
 	for _, f := range after.GetSpec().GetFiles() {
 		if action.MatchString(f.GetContent()) {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s is written with its {{ }} as they stand: content is no template, which is template: instead of content:", f.GetPath()))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s contains {{ }}, which is written literally: use template instead of content to render it", f.GetPath()))
 		}
 	}
 	for _, slot := range strangers(future, after) {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("firewall rules name machine:%s, and there is no such machine: they are about nobody until there is", slot))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("firewall rules refer to machine:%s, which does not exist: that entry matches nothing until it does", slot))
 	}
 	for _, secret := range state.SecretsOf(after) {
 		if snapshot.Secret(secret) == nil {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: what refers to it fails until it is set with `provisionr secret set %s`", secret, secret))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: files that use it fail until you run `provisionr secret set %s`", secret, secret))
 		}
 	}
 	if warning := outgrown(snapshot, after); warning != "" {
@@ -133,7 +132,7 @@ func passing(pool *provisionrv1.Pool, have map[uint32]*provisionrv1.Machine) (n 
 // disksOf says which disks go with a machine.
 func disksOf(m *provisionrv1.Machine) string {
 	if slices.ContainsFunc(m.GetSpec().GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
-		return "its disks but for those that are kept"
+		return "all but its kept disks"
 	}
 	return "its disks"
 }

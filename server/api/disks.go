@@ -56,20 +56,20 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	n := slices.IndexFunc(disks, func(d *provisionrv1.KeptDisk) bool { return d.GetId() == id })
 	keeper, ok := p.(provider.DiskKeeper)
 	if n < 0 || !ok {
-		return nil, errs.New(errs.NotFound, "provider %s keeps no disk %q", providerName, id).WithHint("provisionr audit cloud %s lists those that it keeps", providerName)
+		return nil, errs.New(errs.NotFound, "provider %s has no kept disk %q", providerName, id).WithHint("`provisionr audit cloud %s` lists its kept disks", providerName)
 	}
 	if err := keeper.DeleteKeptDisk(ctx, id); err != nil {
 		return nil, undeleted(req.Name, err)
 	}
 	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: "DiskDeleted", Slot: disks[n].GetSlot(), Message: fmt.Sprintf("disk %s of %s was deleted, with all that was on it", req.Name, disks[n].GetSlot())},
+		Event: &provisionrv1.Event{Reason: "DiskDeleted", Slot: disks[n].GetSlot(), Message: fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, disks[n].GetSlot())},
 	}}})
 }
 
 func undeleted(name string, err error) error {
 	switch provider.KindOf(err) {
 	case provider.Held:
-		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err).WithHint("scale the pool down first: a machine needs its disk")
+		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err).WithHint("the disk is in use: scale the pool down first")
 	case provider.Unauthorized, provider.Invalid:
 		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err)
 	}

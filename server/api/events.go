@@ -93,7 +93,7 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 		snapshot = s.State.Read()
 		if snapshot.Version().GetIncarnation() != began.GetIncarnation() {
 			return errs.New(errs.Conflict, "cannot follow events further: the state was restored from a snapshot").
-				WithHint("list the events anew")
+				WithHint("list the events again")
 		}
 		for e := range snapshot.Events(seen) {
 			if matches(e, req) {

@@ -82,7 +82,7 @@ func sized(r *http.Request) error {
 	if err := json.Unmarshal(body, &request); len(body) > 0 && err != nil || len(request) > 0 {
 		return nil
 	}
-	return errs.New(errs.Invalid, "cannot scale the pool: the request has no size").WithHint(`say it in the body, also where it is 0, as {"size": 3}`)
+	return errs.New(errs.Invalid, "cannot scale the pool: the request has no size").WithHint(`set size in the body, even if it is 0, for example {"size": 3}`)
 }
 
 func routingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {

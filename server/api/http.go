@@ -40,7 +40,7 @@ func (a *API) routes(gateway http.Handler) http.Handler {
 func notCrossOrigin(next http.Handler) http.Handler {
 	p := http.NewCrossOriginProtection()
 	p.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		auth.WriteError(w, errs.New(errs.Denied, "cannot accept a request that another site's page makes"))
+		auth.WriteError(w, errs.New(errs.Denied, "cannot accept a cross-origin request"))
 	}))
 	return p.Handler(next)
 }

@@ -39,11 +39,11 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 			case t.plan.Error != "" || t.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY:
 				// It is replaced, or serves nobody.
 			case auth.CallerOf(ctx).GetRole() < provisionrv1.Role_ROLE_OPERATOR:
-				e.silent(t.plan.Machine, "only operators may have machines compared with a manifest")
+				e.silent(t.plan.Machine, "previewing a manifest on machines requires the operator role")
 			case !connected[t.plan.Id]:
 				e.silent(t.plan.Machine, "the agent is not connected")
 			case !t.machine.GetStatus().GetAgent().GetTakesTurns():
-				e.silent(t.plan.Machine, "the agent is of an earlier release, and restarts what it changes at once")
+				e.silent(t.plan.Machine, "the agent is from an older release and restarts services without waiting for a turn")
 			case len(asked) == FanOut:
 				e.others++
 			default:
@@ -113,7 +113,7 @@ func (e *estimate) lines(turns []time.Duration) []string {
 		out = append(out, fmt.Sprintf("nothing on %s", counted(e.asked, "machine")))
 	}
 	if len(e.unknown) > 0 {
-		out = append(out, fmt.Sprintf("not known of %s: %s", few(e.unknown), e.why))
+		out = append(out, fmt.Sprintf("unknown for %s: %s", few(e.unknown), e.why))
 	}
 	return out
 }
@@ -122,7 +122,7 @@ func (e *estimate) lines(turns []time.Duration) []string {
 func (e *estimate) where(n int, turns []time.Duration) string {
 	text := ", on " + counted(n, "machine")
 	if e.others > 0 {
-		text = fmt.Sprintf(", on %d of %d machines that were asked, of %d", n, e.asked, e.asked+e.others+len(e.unknown))
+		text = fmt.Sprintf(", on %d of %d sampled machines (%d in total)", n, e.asked, e.asked+e.others+len(e.unknown))
 		n = n * (e.asked + e.others) / e.asked
 	}
 	if n == 1 {

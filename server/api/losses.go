@@ -47,13 +47,13 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 	case object.GetVpn() != nil:
 		var lost listing
 		for _, route := range missing(before.GetVpn().GetSpec().GetRoutes(), object.GetVpn().GetSpec().GetRoutes(), itself) {
-			lost.add("%s is not reached through vpn %s any more", route, object.GetVpn().GetMetadata().GetName())
+			lost.add("%s is no longer reachable through vpn %s", route, object.GetVpn().GetMetadata().GetName())
 		}
 		return lost.lines("routes")
 	case object.GetVpnPeer() != nil:
 		was, is := before.GetVpnPeer(), object.GetVpnPeer()
 		if was.GetSpec().GetVpn() != is.GetSpec().GetVpn() || was.GetSpec().GetPublicKey() != is.GetSpec().GetPublicKey() {
-			return []string{fmt.Sprintf("the device that is vpn peer %s now is shut out of vpn %s", is.GetMetadata().GetName(), was.GetSpec().GetVpn())}
+			return []string{fmt.Sprintf("the device currently registered as vpn peer %s loses access to vpn %s", is.GetMetadata().GetName(), was.GetSpec().GetVpn())}
 		}
 	}
 	return nil
@@ -83,7 +83,7 @@ func poolNames(snapshot, after *state.Snapshot, was *provisionrv1.Pool) []string
 func zoneNames(snapshot, after *state.Snapshot, was, is *provisionrv1.Zone) []string {
 	name := is.GetMetadata().GetName()
 	if domain := was.GetSpec().GetDomain(); domain != is.GetSpec().GetDomain() {
-		return []string{fmt.Sprintf("all names of zone %s in %s are taken away", name, domain)}
+		return []string{fmt.Sprintf("all names of zone %s in %s are removed", name, domain)}
 	}
 	var lost listing
 	for record := range snapshot.Records(name).Changed(after.Records(name)) {
@@ -98,9 +98,9 @@ func (l *listing) name(snapshot, after *state.Snapshot, n state.NameOwner) {
 	name := n.Name + "." + snapshot.Zone(n.Zone).GetSpec().GetDomain()
 	switch now := after.NameOwner(n.Zone, n.Name); {
 	case now == nil:
-		l.add("name %s is taken away", name)
+		l.add("name %s is removed", name)
 	case *now != n:
-		l.add("name %s goes from %s %s to %s %s", name, n.Kind, n.Owner, now.Kind, now.Owner)
+		l.add("name %s moves from %s %s to %s %s", name, n.Kind, n.Owner, now.Kind, now.Owner)
 	}
 }
 
@@ -116,15 +116,15 @@ func accounts(was, is *provisionrv1.PoolSpec) []string {
 		switch keys := missing(u.GetSshKeys(), now.GetSshKeys(), itself); {
 		case u.GetAbsent():
 		case now == nil:
-			lost.add("account %s is deleted, or loses what it was given where it was there before; a home directory with data in it stays", name)
+			lost.add("account %s is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept", name)
 		case now.GetAbsent():
-			lost.add("account %s is deleted, its home directory stays", name)
+			lost.add("account %s is deleted; its home directory is kept", name)
 		default:
 			if len(keys) > 0 {
 				lost.add("account %s loses %d of %d ssh keys", name, len(keys), len(u.GetSshKeys()))
 			}
 			if u.GetAdmin() && !now.GetAdmin() {
-				lost.add("account %s is no admin any more", name)
+				lost.add("account %s is no longer an admin", name)
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func openings(was, is *provisionrv1.PoolSpec) []string {
 	before, now := was.GetFirewall(), is.GetFirewall()
 	if now.GetDisabled() {
 		if !before.GetDisabled() {
-			lost.add("the machines have no firewall any more: all that listens is open")
+			lost.add("the firewall is disabled: every listening port is exposed")
 		}
 		return lost.lines("changes")
 	}
@@ -145,10 +145,10 @@ func openings(was, is *provisionrv1.PoolSpec) []string {
 		lost.add("ssh is open to everybody, not only to %s", strings.Join(before.GetSshFrom(), ", "))
 	}
 	if len(before.GetEgress()) > 0 && len(now.GetEgress()) == 0 {
-		lost.add("the machines may connect to everything: there are no egress rules any more")
+		lost.add("all egress rules are removed: the machines can connect anywhere")
 	}
 	for _, r := range missing(before.GetRules(), now.GetRules(), (*provisionrv1.FirewallRule).GetName) {
-		lost.add("firewall rule %s is taken away: %s %s from %s", r.GetName(), r.GetProtocol(), strings.Join(r.GetPorts(), ", "), strings.Join(r.GetFrom(), ", "))
+		lost.add("firewall rule %s is removed: %s %s from %s", r.GetName(), r.GetProtocol(), strings.Join(r.GetPorts(), ", "), strings.Join(r.GetFrom(), ", "))
 	}
 	return lost.lines("firewall rules")
 }
@@ -160,7 +160,7 @@ func belongings(was, is *provisionrv1.PoolSpec) []string {
 		lost.add("the machines leave vpn %s and lose their addresses in it", vpn)
 	}
 	for _, f := range missing(was.GetFilesystems(), is.GetFilesystems(), (*provisionrv1.Filesystem).GetPath) {
-		lost.add("file system %s is unmounted, what is on its disk stays", f.GetPath())
+		lost.add("file system %s is unmounted; its data is kept", f.GetPath())
 	}
 	for _, s := range missing(was.GetServices(), is.GetServices(), (*provisionrv1.Service).GetName) {
 		if s.Content != nil {
@@ -169,22 +169,22 @@ func belongings(was, is *provisionrv1.PoolSpec) []string {
 	}
 	for _, f := range missing(was.GetFiles(), is.GetFiles(), (*provisionrv1.File).GetPath) {
 		if !f.GetAbsent() {
-			lost.add("file %s is taken away: what was there before comes back", f.GetPath())
+			lost.add("file %s is removed; the original, if any, is restored", f.GetPath())
 		}
 	}
 	for _, d := range missing(was.GetDownloads(), is.GetDownloads(), (*provisionrv1.Download).GetPath) {
-		lost.add("download %s is taken away: what was there before comes back", d.GetPath())
+		lost.add("download %s is removed; the original, if any, is restored", d.GetPath())
 	}
 	for _, g := range missing(was.GetGroups(), is.GetGroups(), (*provisionrv1.Group).GetName) {
 		if !g.GetAbsent() {
-			lost.add("group %s is deleted, unless an account still has it", g.GetName())
+			lost.add("group %s is deleted, unless an account still uses it", g.GetName())
 		}
 	}
 	if was.GetTimezone() != "" && is.GetTimezone() == "" {
-		lost.add("time zone %s is taken away: machines get back what they had before", was.GetTimezone())
+		lost.add("time zone %s is removed; the original setting is restored", was.GetTimezone())
 	}
 	if was.GetLocale() != "" && is.GetLocale() == "" {
-		lost.add("locale %s is taken away: machines get back what they had before", was.GetLocale())
+		lost.add("locale %s is removed; the original setting is restored", was.GetLocale())
 	}
 	return lost.lines("things")
 }
@@ -194,11 +194,11 @@ func caller(was, is *provisionrv1.User) []string {
 	name, before, now := is.GetMetadata().GetName(), was.GetSpec(), is.GetSpec()
 	switch {
 	case now.GetDisabled() && !before.GetDisabled():
-		return []string{fmt.Sprintf("user %s may not call any more", name)}
+		return []string{fmt.Sprintf("user %s is disabled", name)}
 	case before.GetDisabled() && !now.GetDisabled():
-		return []string{fmt.Sprintf("user %s, who is disabled, may call again", name)}
+		return []string{fmt.Sprintf("user %s is enabled again", name)}
 	case now.GetRole() < before.GetRole():
-		return []string{fmt.Sprintf("user %s has the role %s no longer", name, strings.ToLower(strings.TrimPrefix(before.GetRole().String(), "ROLE_")))}
+		return []string{fmt.Sprintf("user %s loses the role %s", name, strings.ToLower(strings.TrimPrefix(before.GetRole().String(), "ROLE_")))}
 	}
 	return nil
 }

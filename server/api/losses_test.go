@@ -41,14 +41,14 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 	}()
 	want := []string{
 		"machine web-2 is deleted, with its disks",
-		"name shop.provisionr.internal goes from pool web to pool blue",
-		"name old.provisionr.internal is taken away",
+		"name shop.provisionr.internal moves from pool web to pool blue",
+		"name old.provisionr.internal is removed",
 		"account ops loses 1 of 2 ssh keys",
-		"account ops is no admin any more",
-		"account gone is deleted, or loses what it was given where it was there before; a home directory with data in it stays",
+		"account ops is no longer an admin",
+		"account gone is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept",
 		"ssh is open to everybody, not only to 10.0.0.0/8",
-		"file /etc/motd is taken away: what was there before comes back",
-		"time zone Europe/Berlin is taken away: machines get back what they had before",
+		"file /etc/motd is removed; the original, if any, is restored",
+		"time zone Europe/Berlin is removed; the original setting is restored",
 	}
 	if got := changes[1].Losses; !slices.Equal(got, want) || len(changes[0].Losses) != 0 {
 		t.Errorf("losses %q and %q, want %q", changes[0].Losses, got, want)

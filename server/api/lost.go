@@ -28,8 +28,8 @@ func (s *infraService) LoseProvider(ctx context.Context, req *provisionrv1.LoseP
 	}
 	why := s.silent(ctx, req.Name)
 	if why == nil {
-		return nil, errs.New(errs.Conflict, "provider %s answers: its machines are not lost", req.Name).
-			WithHint("delete machines or pools as usual: the provider is told, and confirms it")
+		return nil, errs.New(errs.Conflict, "provider %s is responding: its machines are not lost", req.Name).
+			WithHint("use `provisionr delete` to delete its machines or pools")
 	}
 	resp := &provisionrv1.LoseProviderResponse{Machines: machinesAt(snapshot, req.Name), Reason: why.Error(), Version: snapshot.Version()}
 	if req.DryRun {
@@ -101,7 +101,7 @@ func keepsOwner(snapshot *state.Snapshot, member string) error {
 		return nil
 	}
 	return errs.New(errs.Conflict, "cannot remove server %s: it alone can reach %s", member, strings.Join(lost, "; and ")).
-		WithHint("delete the pools or have them use another provider first; `provisionr cluster remove-member %s --abandon` gives the machines up, with their disks", member)
+		WithHint("delete the pools or move them to another provider first; `provisionr cluster remove-member %s --abandon` gives up the machines and their disks", member)
 }
 
 // few names at most maxNamed.

@@ -95,7 +95,7 @@ func mayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error
 	for _, o := range objects {
 		if o.GetPool() == nil && o.GetVpnPeer() == nil && (o.GetWorkflow() == nil || o.GetWorkflow().GetSpec().GetRole() > caller.GetRole()) {
 			return errs.New(errs.Denied, "cannot apply %s %q: it needs the role admin", spec.KindOf(o), spec.Name(o)).
-				WithHint("operators apply pools, vpn peers and workflows for operators; ask an admin for the rest")
+				WithHint("operators can apply pools, vpn peers and operator-level workflows; ask an admin to apply the rest")
 		}
 	}
 	return nil

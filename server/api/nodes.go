@@ -21,7 +21,7 @@ import (
 // there are, so anything that is not the whole list has another one. The format is told by the Content-Type alone.
 func (a *API) nodes(w http.ResponseWriter, r *http.Request) {
 	if auth.CallerOf(r.Context()).GetRole() < provisionrv1.Role_ROLE_VIEWER {
-		auth.WriteError(w, errs.New(errs.Denied, "cannot list machines: it takes the role viewer"))
+		auth.WriteError(w, errs.New(errs.Denied, "cannot list machines: it needs the role viewer"))
 		return
 	}
 	if err := a.config.Syncer.Sync(r.Context(), provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
@@ -48,7 +48,7 @@ func (a *API) nodes(w http.ResponseWriter, r *http.Request) {
 		kind = "application/xml"
 		body, err = nodesXML(list)
 	default:
-		err = errs.New(errs.Invalid, "cannot answer as %q", format).WithHint("formats are json, yaml and xml")
+		err = errs.New(errs.Invalid, "unknown format %q", format).WithHint("formats are json, yaml and xml")
 	}
 	if err != nil {
 		auth.WriteError(w, err)

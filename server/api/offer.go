@@ -104,7 +104,7 @@ func refusal(asked []*inquiry) error {
 		texts = append(texts[:maxViolations], "and more")
 	}
 	return errs.New(kind, "cannot apply: %s", strings.Join(texts, "; ")).
-		WithHint("`provisionr plan` shows what the provider would give; nothing was changed")
+		WithHint("run `provisionr plan` for details; nothing was changed")
 }
 
 func (q *inquiry) fail(kind errs.Kind, format string, args ...any) {
@@ -219,7 +219,7 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 	}
 	if first, second := state.InTurn(offer.GetChoices(), 1), state.InTurn(offer.GetChoices(), 2); state.Spreads(s.GetPlacement()) &&
 		len(first) > 0 && first[0].GetZone() != second[0].GetZone() {
-		q.say("why: machines take the zones in turn: %s-1 %s, %s-2 %s", q.change.Name, first[0].GetZone(), q.change.Name, second[0].GetZone())
+		q.say("why: machines are spread across zones: %s-1 %s, %s-2 %s", q.change.Name, first[0].GetZone(), q.change.Name, second[0].GetZone())
 	}
 }
 
@@ -249,7 +249,7 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 func (q *inquiry) decide(name, what string, err error) {
 	switch kind := provider.KindOf(err); {
 	case errs.Is(err, errs.Unsupported):
-		q.warn("provider %s is not applied yet: its %s are known afterwards", name, what)
+		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
 	case kind == provider.Unauthorized && q.alone != nil:
 		q.warn("provider %s: %s", name, err) // the servers may get their credentials later; machines are not made yet
 	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:

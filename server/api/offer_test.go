@@ -84,7 +84,7 @@ func TestApplyRefusesWhatTheProviderCannot(t *testing.T) {
 		{"unknown network", fakeCloud{network: provider.Errorf(provider.NotFound, "no VPC vpc-9")}, errs.Invalid, "vpc-9"},
 		{"no credentials", fakeCloud{err: provider.Errorf(provider.Unauthorized, "aws: no credentials in the default chain")}, errs.Invalid, "default chain"},
 		{"quota", fakeCloud{err: provider.Errorf(provider.QuotaExceeded, "32 cpus allowed, 30 used, 6 needed")}, errs.Exhausted, "32 cpus"},
-		{"large user-data", fakeCloud{offer: twoChoices(), caps: provider.Capabilities{UserDataLimit: 1000}}, errs.Invalid, "the provider takes 1000"},
+		{"large user-data", fakeCloud{offer: twoChoices(), caps: provider.Capabilities{UserDataLimit: 1000}}, errs.Invalid, "the provider's limit is 1000"},
 		{"out of capacity", fakeCloud{err: provider.Errorf(provider.NoCapacity, "none now")}, "", "none now"},
 		{"throttled", fakeCloud{err: provider.Errorf(provider.RateLimited, "too fast")}, "", "too fast"},
 		{"unreachable", fakeCloud{err: provider.Errorf(provider.Unknown, "connection refused")}, "", "unknown: connection refused"},

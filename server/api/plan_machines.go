@@ -73,7 +73,7 @@ func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, 
 	caller := auth.CallerOf(ctx)
 	if caller.GetRole() < provisionrv1.Role_ROLE_OPERATOR {
 		return nil, errs.New(errs.Denied, "cannot compare machines with a manifest: it needs the role operator").
-			WithHint("without a manifest, viewers see how machines differ from what they should be now")
+			WithHint("viewers can run it without a manifest, to compare machines with their current desired state")
 	}
 	if _, err := admit(snapshot, objects); err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func targets(after *state.Snapshot, pool *provisionrv1.Pool) []target {
 		}
 	}
 	if missing > maxLines {
-		out[len(out)-1].plan.Error += fmt.Sprintf(", as %d more of the pool", missing-maxLines)
+		out[len(out)-1].plan.Error += fmt.Sprintf(", along with %d more in the pool", missing-maxLines)
 	}
 	return out
 }
@@ -180,7 +180,7 @@ func bring(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*provision
 			Interrupts: validHead(d.GetInterrupts(), maxDiff),
 		}
 		if i == maxResources || room.Add(-int64(len(r.Resource)+len(r.Diff)+len(r.Error)+len(r.Interrupts))) < 0 {
-			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: ask about one pool", len(said)-i)})
+			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: select a single pool to see more", len(said)-i)})
 		}
 		out = append(out, r)
 	}

@@ -162,7 +162,7 @@ func TestPlanMachines(t *testing.T) {
 	if _, err := plan(operator, &provisionrv1.PlanMachinesRequest{Objects: []*provisionrv1.Object{wrong}}); !errs.Is(err, errs.Invalid) {
 		t.Errorf("what cannot be applied: %v", err)
 	}
-	// Users are made by the first calls of each role; pools stay as they are.
+	// Users are made by the first calls of each role; pools will stay unchanged.
 	if after := c.store.Read(); after.Pool("new") != nil || after.Pool("web").GetMetadata().GetGeneration() != 1 || after.Version().GetIndex() > before.GetIndex()+2 {
 		t.Error("a plan has changed something")
 	}
@@ -173,7 +173,7 @@ func TestPlansAreBounded(t *testing.T) {
 	room.Store(250)
 	long := &agentv1.ResourceChange{Resource: "file//a", Diff: strings.Repeat("x", 100)}
 	first, second := bring([]*agentv1.ResourceChange{long, long}, &room), bring([]*agentv1.ResourceChange{long, long}, &room)
-	if len(first) != 2 || len(first[1].Diff) != 100 || len(second) != 1 || second[0].Resource != "and 2 more: ask about one pool" || second[0].Diff != "" {
+	if len(first) != 2 || len(first[1].Diff) != 100 || len(second) != 1 || second[0].Resource != "and 2 more: select a single pool to see more" || second[0].Diff != "" {
 		t.Errorf("%v, then %v", first, second)
 	}
 	room.Store(maxPreviews)
@@ -332,7 +332,7 @@ func TestRebootMachine(t *testing.T) {
 	}
 	c.report(id, &provisionrv1.AgentStatus{BootId: "b2"})
 	refusal = errs.New(errs.Unavailable, "not connected")
-	if err := reboot("a new kernel"); !errs.Is(err, errs.Unavailable) || !strings.Contains(errs.HintOf(err), "asked again") {
+	if err := reboot("a new kernel"); !errs.Is(err, errs.Unavailable) || !strings.Contains(errs.HintOf(err), "is retried") {
 		t.Errorf("an agent that is away: %v", err)
 	}
 	if r := c.store.Read().Machine(id).GetStatus().GetReboot(); r.GetReason() != "a new kernel" {

@@ -52,7 +52,7 @@ func (b *base) apart(ctx context.Context, objects []*provisionrv1.Object, asked 
 			return o.GetNetwork().GetMetadata().GetName() == name
 		}), object(n))
 		if _, err := b.Future(auth.CallerOf(ctx), applyObjects(with)); err != nil {
-			q.fail(errs.Invalid, "%s: an address can have one name only; use another network of the provider, or give each of them the cidr and subnets that it is to use", err)
+			q.fail(errs.Invalid, "%s: addresses must be unique in a cluster; use another network, or set a distinct cidr and subnets on each", err)
 			continue
 		}
 		objects = with

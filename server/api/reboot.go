@@ -30,8 +30,8 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	// Nobody can tell a machine that is dead or cut off. What has been told has time to come back, which must not hold up the
 	// repair of one that does not.
 	if connected, complete := s.Agents.Connected(); complete && !connected[m.GetMetadata().GetName()] {
-		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected, so nobody can tell it", slot).
-			WithHint("its pool replaces it if it stays away; `provisionr delete machine %s` does so now", slot)
+		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot).
+			WithHint("its pool replaces it if it stays unreachable; `provisionr delete machine %s` replaces it now", slot)
 	}
 	if err := s.MayReboot(s.State.Read(), m); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	_, err = s.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: reason, BootId: boot}}})
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return nil, errs.New(errs.KindOf(err), "cannot reboot %s yet: %w", slot, err).
-			WithHint("it is asked again until %s have passed", s.RebootTimeout)
+			WithHint("the request is retried for up to %s", s.RebootTimeout)
 	}
 	return resp, nil
 }

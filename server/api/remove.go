@@ -23,11 +23,11 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 	case stays:
 		size--
 	case req.DryRun:
-		return nil, errs.New(errs.Conflict, "machine %s is on its way out already", slot)
+		return nil, errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	out := &provisionrv1.RemoveMachineResponse{Size: size, Losses: []string{
 		fmt.Sprintf("machine %s is deleted, with %s", slot, disksOf(m)),
-		fmt.Sprintf("name %s is taken away", m.GetSpec().GetFqdn()),
+		fmt.Sprintf("name %s is removed", m.GetSpec().GetFqdn()),
 	}}
 	if req.DryRun {
 		out.Message = fmt.Sprintf("pool %s would have size %d, without %s", name, size, slot)
@@ -39,6 +39,6 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 	if err != nil {
 		return nil, err
 	}
-	out.Message = fmt.Sprintf("%s goes, and pool %s has size %d from now on: where its manifest gives a size, write %d there", slot, name, size, size)
+	out.Message = fmt.Sprintf("%s is being removed, and pool %s now has size %d: if its manifest sets size, change it to %d", slot, name, size, size)
 	return out, nil
 }

@@ -21,9 +21,9 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	}
 	switch {
 	case req.Cancel && asked == "":
-		return already(s.State.Read(), "there is nothing to cancel: nobody asked for another machine in the place of %s", slot)
+		return already(s.State.Read(), "there is nothing to cancel: no replacement of %s was requested", slot)
 	case !req.Cancel && asked != "":
-		return already(s.State.Read(), "%s is to be replaced already: %s", slot, asked)
+		return already(s.State.Read(), "%s is already scheduled for replacement: %s", slot, asked)
 	}
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{
 		ReplaceMachine: &raftlogv1.ReplaceMachine{Id: m.GetMetadata().GetName(), Reason: reason},
@@ -33,7 +33,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	}
 	message := slot + " stays"
 	if !req.Cancel {
-		message = fmt.Sprintf("%s gets another machine in its place, with %s, when its turn has come", slot, disksOf(m))
+		message = fmt.Sprintf("%s will be replaced in its turn, losing %s", slot, disksOf(m))
 	}
 	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: message, Version: version}, nil
 }

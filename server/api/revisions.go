@@ -99,8 +99,8 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 	if req.From != 0 {
 		from, err = revisionAt(all, req.From)
 	} else if from < 0 {
-		err = errs.New(errs.NotFound, "cannot compare generation %d of pool %s: none before it is kept", all[to].GetGeneration(), req.Pool).
-			WithHint("`provisionr rollout history %s` lists those that are", req.Pool)
+		err = errs.New(errs.NotFound, "cannot compare generation %d of pool %s: no earlier generation is stored", all[to].GetGeneration(), req.Pool).
+			WithHint("`provisionr rollout history %s` lists the stored generations", req.Pool)
 	}
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
 	i := slices.IndexFunc(all, func(r *provisionrv1.Revision) bool { return r.GetGeneration() == generation })
 	if i < 0 {
-		return 0, errs.New(errs.NotFound, "cannot find generation %d of pool %s: the oldest that is kept is %d, the present one %d",
+		return 0, errs.New(errs.NotFound, "cannot find generation %d of pool %s: the oldest stored is %d and the current is %d",
 			generation, all[0].GetPool(), all[0].GetGeneration(), all[len(all)-1].GetGeneration()).
 			WithHint("`provisionr rollout history %s` lists them", all[0].GetPool())
 	}
@@ -185,13 +185,13 @@ func undone(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, er
 		}
 	}
 	return nil, errs.New(errs.Conflict, "cannot undo generation %d of pool %s: no other specification was ever proven on all machines", generation, pool).
-		WithHint("name a generation with --to; `provisionr rollout history %s` lists them", pool)
+		WithHint("choose a generation with --to; `provisionr rollout history %s` lists them", pool)
 }
 
 func nothingToUndo(pool string, generation uint64, as *provisionrv1.Revision) error {
-	err := errs.New(errs.Conflict, "there is nothing to undo: generation %d of pool %s asks for the same as generation %d", generation, pool, as.GetGeneration())
+	err := errs.New(errs.Conflict, "there is nothing to undo: generation %d of pool %s has the same spec as generation %d", generation, pool, as.GetGeneration())
 	if !as.GetProven() {
 		return err
 	}
-	return err.WithHint("`provisionr rollout status %s` says how far it is; --to goes further back", pool)
+	return err.WithHint("`provisionr rollout status %s` shows its progress; use --to for an older generation", pool)
 }

@@ -58,8 +58,8 @@ func (s *rolloutService) pool(ctx context.Context, c provisionrv1.Consistency, n
 	case p.GetMetadata().GetDeleted() != nil:
 		return nil, nil, errs.New(errs.Conflict, "pool %s is being deleted", name)
 	case generation != 0 && generation != present:
-		return nil, nil, errs.New(errs.Conflict, "pool %s is at generation %d by now, not at %d", name, present, generation).
-			WithHint("look again what it waits for: `provisionr rollout status %s`", name)
+		return nil, nil, errs.New(errs.Conflict, "pool %s is now at generation %d, not %d", name, present, generation).
+			WithHint("review the current state with `provisionr rollout status %s`", name)
 	}
 	return snapshot, p, nil
 }
@@ -98,7 +98,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 			return already(snapshot, "all pools are paused already: %s", paused)
 		}
 		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &why},
-			"all pools are paused: no machine that works is interrupted; what fails is still mended%s", alone(snapshot))
+			"all pools are paused: healthy machines will not be interrupted; failed machines are still repaired%s", alone(snapshot))
 	}
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 		return already(snapshot, "pool %s is paused already: %s", req.Pool, paused)
 	}
 	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Paused: &why},
-		"pool %s is paused: no machine that works is interrupted%s; what fails is still mended", req.Pool, finishing(snapshot, req.Pool))
+		"pool %s is paused: healthy machines will not be interrupted%s; failed machines are still repaired", req.Pool, finishing(snapshot, req.Pool))
 }
 
 // finishing says who ends a turn that began before.
@@ -143,28 +143,28 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	}
 	still := ""
 	if snapshot.Cluster().GetPaused() != "" {
-		still = "; all pools are paused still: `provisionr rollout resume --all` ends that"
+		still = "; the cluster-wide pause still applies: end it with `provisionr rollout resume --all`"
 	}
 	status := rolloutStatus(snapshot, p, tellings(snapshot), time.Now())
 	switch {
 	case req.AtOnce && r.GetAtOnce() == generation:
-		return already(snapshot, "all machines of pool %s take generation %d together already", req.Pool, generation)
+		return already(snapshot, "all machines of pool %s are already applying generation %d at once", req.Pool, generation)
 	case req.AtOnce:
-		return s.steer(ctx, req.RequestId, c, "all machines of pool %s take generation %d now, together", req.Pool, generation)
+		return s.steer(ctx, req.RequestId, c, "all machines of pool %s are applying generation %d at once", req.Pool, generation)
 	case c.Halted != nil:
-		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is tried again; it was halted: %s%s", generation, req.Pool, r.GetHalted(), still)
+		return s.steer(ctx, req.RequestId, c, "retrying generation %d of pool %s; it was halted: %s%s", generation, req.Pool, r.GetHalted(), still)
 	case c.Paused != nil:
-		return s.steer(ctx, req.RequestId, c, "pool %s goes on; it was paused: %s%s", req.Pool, r.GetPaused(), still)
+		return s.steer(ctx, req.RequestId, c, "pool %s is resumed; it was paused: %s%s", req.Pool, r.GetPaused(), still)
 	case asksForYes(p, status):
 		c.Approved = true
-		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s goes on to the other machines%s", generation, req.Pool, still)
+		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s", generation, req.Pool, still)
 	}
 	return already(snapshot, "there is nothing to resume: pool %s is neither paused nor halted%s; %s", req.Pool, still, status.Reason)
 }
 
 func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	if req.AtOnce || req.Generation != 0 {
-		return nil, errs.New(errs.Invalid, "cannot resume: a generation is that of one pool").WithHint("name the pool")
+		return nil, errs.New(errs.Invalid, "cannot resume all pools: generation and at_once apply to a single pool").WithHint("name the pool")
 	}
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -173,10 +173,10 @@ func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.Resume
 	also := alone(snapshot)
 	paused := snapshot.Cluster().GetPaused()
 	if paused == "" {
-		return already(snapshot, "there is nothing to resume: the pools are not paused together%s", also)
+		return already(snapshot, "there is nothing to resume: there is no cluster-wide pause%s", also)
 	}
 	none := ""
-	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &none}, "all pools go on; they were paused: %s%s", paused, also)
+	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &none}, "all pools are resumed; they were paused: %s%s", paused, also)
 }
 
 // alone names the pools that are paused one by one, which a pause of all neither begins nor ends.
@@ -190,7 +190,7 @@ func alone(snapshot *state.Snapshot) string {
 	if names == nil {
 		return ""
 	}
-	return "; paused by themselves: " + few(names)
+	return "; paused individually: " + few(names)
 }
 
 func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
@@ -200,14 +200,14 @@ func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.Abo
 	}
 	generation := p.GetMetadata().GetGeneration()
 	if halted := p.GetRollout().GetHalted(); halted != "" {
-		return already(snapshot, "generation %d of pool %s goes no further already: %s", generation, req.Pool, halted)
+		return already(snapshot, "generation %d of pool %s is already halted: %s", generation, req.Pool, halted)
 	}
 	status := rolloutStatus(snapshot, p, tellings(snapshot), time.Now())
 	if status.State == rolloutDone {
 		return nil, errs.New(errs.Conflict, "cannot halt generation %d of pool %s: it is on all machines already", generation, req.Pool).
-			WithHint("`provisionr rollout undo %s` gives them what they had before", req.Pool)
+			WithHint("`provisionr rollout undo %s` rolls it back", req.Pool)
 	}
 	why := because(ctx, req.Reason)
 	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Generation: generation, Halted: &why},
-		"generation %d of pool %s goes no further: %d of %d machines have it, the others keep what they have", generation, req.Pool, status.Done, status.Size)
+		"generation %d of pool %s is halted: %d of %d machines have it, and the rest stay unchanged", generation, req.Pool, status.Done, status.Size)
 }

@@ -90,7 +90,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisi
 	case s.GetAgent().GetFailed():
 		out.State, out.Reason, out.Since = machineFailing, said, nil
 	case s.GetReboot() != nil:
-		out.State, out.Reason, out.Since, out.Deadline = machineTurn, "it boots again: "+s.GetReboot().GetReason(), s.GetReboot().GetSince(), s.GetReboot().GetDeadline()
+		out.State, out.Reason, out.Since, out.Deadline = machineTurn, "rebooting: "+s.GetReboot().GetReason(), s.GetReboot().GetSince(), s.GetReboot().GetDeadline()
 	case s.GetPhase() != provisionrv1.Phase_PHASE_READY:
 		out.State, out.Reason, out.Deadline = machineChanging, "it is "+state.PhaseName(s.GetPhase()), s.GetDeadline()
 		if said := cmp.Or(said, s.GetReason()); said != "" {
@@ -101,7 +101,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisi
 	case out.Wanted != generation:
 		out.State, out.Reason, out.Since = machineHeld, fmt.Sprintf("it keeps generation %d for now", out.Wanted), nil
 	case !state.Proven(snapshot, p, m):
-		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, objection(snapshot, p, out.Id), fmt.Sprintf("it is to prove generation %d", generation)), p.GetRollout().GetSince()
+		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, objection(snapshot, p, out.Id), fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
 	default:
 		out.State, out.Since = machineProven, s.GetProvenAt()
 	}
@@ -122,7 +122,7 @@ func objection(snapshot *state.Snapshot, p *provisionrv1.Pool, id string) string
 func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	if why := cmp.Or(s.GetReplace(), state.Outdated(snapshot.PoolAt(p, state.Wanted(p, m)), m)); why != "" {
-		return "another machine in its place: " + why
+		return "replacement: " + why
 	}
 	if waits := s.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return few(waits)
@@ -161,7 +161,7 @@ func (e *explainer) in(state string) (n int, first *provisionrv1.RolloutMachine)
 	return n, first
 }
 
-const nothing = "nothing by itself, but for machines that fail: they are mended"
+const nothing = "nothing until it is resumed, except that failed machines are repaired"
 
 func (e *explainer) explain() {
 	r := e.pool.GetRollout()
@@ -177,38 +177,38 @@ func (e *explainer) explain() {
 	case r.GetPaused() != "":
 		e.is(rolloutPaused, r.GetPaused(), e.told.paused)
 		e.Next = nothing
-		e.remedy("has it go on", "provisionr rollout resume %s", e.Pool)
+		e.remedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
 	case e.paused != "":
-		e.is(rolloutPaused, "all pools are: "+e.paused, e.all.paused)
+		e.is(rolloutPaused, "cluster-wide pause: "+e.paused, e.all.paused)
 		e.Next = nothing
-		e.remedy("has all pools go on", "provisionr rollout resume --all")
+		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
 	case whole:
 		e.is(rolloutDone, fmt.Sprintf("generation %d is proven on all %d machines", e.Generation, e.Size), nil)
 	case turn != nil:
 		e.is(rolloutProgressing, fmt.Sprintf("%s has its turn: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
-		e.Next = "once it is proven again " + e.following(waiting+held)
-		e.remedy("no further machine begins its turn", "provisionr rollout pause %s", e.Pool)
+		e.Next = "once it is proven again, " + e.following(waiting+held)
+		e.remedy("stops further turns from starting", "provisionr rollout pause %s", e.Pool)
 	case broken != nil:
 		e.is(rolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
-		e.Next = "the machine is mended or replaced; then " + e.following(waiting+held)
-		e.remedy("says all about the machine", "provisionr describe machine %s", broken.GetMachine())
-		e.remedy("has another one take its place", "provisionr machine replace %s", broken.GetMachine())
+		e.Next = "the machine is repaired or replaced; then " + e.following(waiting+held)
+		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
+		e.remedy("replaces the machine", "provisionr machine replace %s", broken.GetMachine())
 	case asksForYes(e.pool, e.RolloutStatus):
-		e.is(rolloutWaiting, fmt.Sprintf("generation %d is proven on %s and waits for a person's yes", e.Generation, counted(int(e.Done), "machine")), e.provenLast())
+		e.is(rolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, counted(int(e.Done), "machine")), e.provenLast())
 		e.Asks = true
-		e.Next = "nothing by itself"
-		e.remedy("lets it go on to the other machines", "provisionr rollout resume %s", e.Pool)
-		e.remedy("keeps the other machines as they are", "provisionr rollout abort %s", e.Pool)
+		e.Next = "nothing until you act"
+		e.remedy("approves it for the remaining machines", "provisionr rollout resume %s", e.Pool)
+		e.remedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
 	case e.begins() != nil:
 		m := e.begins()
 		e.is(rolloutProgressing, fmt.Sprintf("%s is about to have its turn: %s", m.GetMachine(), m.GetReason()), nil)
-		e.Next = "once it is proven again " + e.following(waiting+held-1)
+		e.Next = "once it is proven again, " + e.following(waiting+held-1)
 	case one != nil:
 		e.is(rolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
-		e.Next = "once it is proven " + e.following(waiting+held)
+		e.Next = "once it is proven, " + e.following(waiting+held)
 	case waiting+held > 0 && e.plan.Waits != "":
 		e.is(rolloutWaiting, e.plan.Waits, nil)
-		e.Next = "it goes on by itself"
+		e.Next = "the rollout continues automatically"
 		if !e.plan.Wake.IsZero() {
 			e.Next += " at " + e.plan.Wake.UTC().Format("2006-01-02 15:04:05 MST")
 		}
@@ -270,15 +270,15 @@ func (e *explainer) halted() {
 		}
 	}
 	if others != nil {
-		e.Next = "nothing by itself: " + few(others) + " stay as they are"
+		e.Next = "nothing until you act: " + few(others) + " will stay unchanged"
 	}
 	if e.Proven != 0 && e.Proven != e.Generation {
-		e.remedy(fmt.Sprintf("gives all machines what they had with generation %d, which was proven", e.Proven), "provisionr rollout undo %s", e.Pool)
+		e.remedy(fmt.Sprintf("rolls back to generation %d, the last proven one", e.Proven), "provisionr rollout undo %s", e.Pool)
 	}
-	e.remedy("with a corrected manifest; machines that fail get it first", "provisionr apply -f FILE")
-	e.remedy("tries the same generation again", "provisionr rollout resume %s", e.Pool)
+	e.remedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
+	e.remedy("retries the same generation", "provisionr rollout resume %s", e.Pool)
 	if _, broken := e.in(machineFailing); broken != nil {
-		e.remedy("says all about the machine that fails", "provisionr describe machine %s", broken.GetMachine())
+		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
 	}
 }
 

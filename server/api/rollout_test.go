@@ -101,7 +101,7 @@ func TestRolloutStatus(t *testing.T) {
 		want string
 	}{
 		{"applied", func() {}, "progressing: 0 of 3 machines have generation 2"},
-		{"one tries it", func() { release(machines[0]) }, "progressing: zk-1: it is to prove generation 2"},
+		{"one tries it", func() { release(machines[0]) }, "progressing: zk-1: verifying generation 2"},
 		{"it needs a turn", func() {
 			c.says(machines[0], &provisionrv1.AgentStatus{Interrupts: []string{"restart zookeeper.service: /etc/zoo.cfg changes"}, TakesTurns: true})
 		}, "progressing: zk-1 is about to have its turn: restart zookeeper.service: /etc/zoo.cfg changes"},
@@ -128,13 +128,13 @@ func TestRolloutStatus(t *testing.T) {
 				Id: machines[0], Since: c.store.Read().Machine(machines[0]).GetStatus().GetTurn().GetSince(),
 			}}})
 			c.proves(machines[0], 2)
-		}, "waiting: generation 2 is proven on 1 machine and waits for a person's yes (provisionr rollout resume zk)"},
+		}, "waiting: generation 2 is proven on 1 machine and is waiting for approval (provisionr rollout resume zk)"},
 		{"paused", func() { c.steered(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("asked for by ann")}) },
 			"paused: asked for by ann (provisionr rollout resume zk)"},
 		{"all paused", func() {
 			c.steered(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("")})
 			c.steered(&raftlogv1.SteerRollout{Paused: text("the night of the audit")})
-		}, "paused: all pools are: the night of the audit (provisionr rollout resume --all)"},
+		}, "paused: cluster-wide pause: the night of the audit (provisionr rollout resume --all)"},
 		{"done", func() {
 			c.steered(&raftlogv1.SteerRollout{Paused: text("")})
 			release()
@@ -190,17 +190,17 @@ func TestSteerRollout(t *testing.T) {
 	answer("there is nothing to resume: pool zk is neither paused nor halted", false)(api.ResumeRollout(ctx, resume))
 	answer("pool zk is paused", true)(api.PauseRollout(ctx, pause))
 	answer("paused already: asked for by operator", false)(api.PauseRollout(ctx, pause))
-	answer("paused by themselves: zk", true)(api.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Reason: "an audit"}))
-	answer("all pools are paused still", true)(api.ResumeRollout(ctx, resume))
+	answer("paused individually: zk", true)(api.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Reason: "an audit"}))
+	answer("the cluster-wide pause still applies", true)(api.ResumeRollout(ctx, resume))
 	answer("they were paused: an audit, says operator", true)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
 	answer("there is nothing to resume", false)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
-	answer("0 of 3 machines have it, the others keep what they have", true)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
-	answer("goes no further already", false)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
-	answer("is tried again; it was halted: asked for by operator", true)(api.ResumeRollout(ctx, resume))
+	answer("0 of 3 machines have it, and the rest stay unchanged", true)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
+	answer("is already halted", false)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
+	answer("retrying generation 2 of pool zk; it was halted: asked for by operator", true)(api.ResumeRollout(ctx, resume))
 
 	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Generation: 2, Machines: machines[:1]}}})
 	c.proves(machines[0], 2)
-	answer("generation 2 of pool zk goes on to the other machines", true)(api.ResumeRollout(ctx, resume))
+	answer("generation 2 of pool zk is approved for the remaining machines", true)(api.ResumeRollout(ctx, resume))
 	if r := c.store.Read().Pool("zk").GetRollout(); r.GetApproved() != 2 || r.GetPaused()+r.GetHalted() != "" {
 		t.Errorf("rollout: %v", r)
 	}
@@ -211,14 +211,14 @@ func TestSteerRollout(t *testing.T) {
 		return compiled.Desired.GetWait()
 	}
 	now := &provisionrv1.ResumeRolloutRequest{Pool: "zk", AtOnce: true}
-	answer("all machines of pool zk take generation 2 now, together", true)(api.ResumeRollout(ctx, now))
-	answer("together already", false)(api.ResumeRollout(ctx, now))
+	answer("all machines of pool zk are applying generation 2 at once", true)(api.ResumeRollout(ctx, now))
+	answer("already applying", false)(api.ResumeRollout(ctx, now))
 	if !waits(machines[0]) || waits(machines[1]) {
 		t.Error("only machines that do not have it yet take it at once")
 	}
 
 	_, err := api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: "zk", Generation: 1})
-	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "at generation 2 by now") {
+	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "is now at generation 2") {
 		t.Errorf("an answer to an older question: %v", err)
 	}
 	_, err = provisionrv1.NewRolloutServiceClient(c.as(viewer)).PauseRollout(ctx, pause)
@@ -247,7 +247,7 @@ func TestUndoRollout(t *testing.T) {
 	}
 	// Whoever types it twice does not get the bad one back.
 	_, err = api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk"})
-	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "asks for the same as generation 1") {
+	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "has the same spec as generation 1") {
 		t.Errorf("undone twice: %v", err)
 	}
 	_, err = api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk", To: 9})
@@ -294,7 +294,7 @@ func TestRemoveMachine(t *testing.T) {
 	api, ctx := provisionrv1.NewMachineServiceClient(c.as(operator)), t.Context()
 	plan, err := api.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: "zk-1", DryRun: true})
 	c.ok(err)
-	want := []string{"machine zk-1 is deleted, with its disks", "name zk-1.provisionr.internal is taken away"}
+	want := []string{"machine zk-1 is deleted, with its disks", "name zk-1.provisionr.internal is removed"}
 	if pool := c.store.Read().Pool("zk"); !slices.Equal(plan.Losses, want) || plan.Size != 2 || pool.GetSpec().GetSize() != 3 {
 		t.Errorf("before: %v, and the pool has size %d", plan, pool.GetSpec().GetSize())
 	}
@@ -355,11 +355,11 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 	}{
 		{"a restart", operator, respecified("green", false), []string{
 			"restart zookeeper.service: /etc/zoo.cfg changes, on 2 machines, one at a time, in 2 waves, about 1s",
-			"not known of zk-3: the agent is not connected",
+			"unknown for zk-3: the agent is not connected",
 		}},
-		{"nothing", operator, respecified("yellow", false), []string{"nothing on 2 machines", "not known of zk-3: the agent is not connected"}},
+		{"nothing", operator, respecified("yellow", false), []string{"nothing on 2 machines", "unknown for zk-3: the agent is not connected"}},
 		{"only the size", operator, bigger, nil},
-		{"a viewer", viewer, respecified("green", false), []string{"not known of zk-1, zk-2, zk-3: only operators may have machines compared with a manifest"}},
+		{"a viewer", viewer, respecified("green", false), []string{"unknown for zk-1, zk-2, zk-3: previewing a manifest on machines requires the operator role"}},
 	} {
 		if got := plan(tt.role, tt.o); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: %q", tt.name, got)

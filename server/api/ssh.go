@@ -27,7 +27,7 @@ func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSs
 	// What a credential gives must not outlive it.
 	if s := auth.FromContext(ctx); s != nil && !s.Expires.IsZero() {
 		if ttl = min(ttl, time.Until(s.Expires)); ttl <= 0 {
-			return nil, errs.New(errs.Unauthenticated, "cannot certify a key: the credential has ended")
+			return nil, errs.New(errs.Unauthenticated, "cannot certify a key: your credential has expired")
 		}
 	}
 	signed, err := s.Authority.SignUser(req.PublicKey, caller.GetKind()+" "+caller.GetName(), sshPrincipals(caller), ttl)

@@ -86,7 +86,7 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 	arch := state.Architecture(m)
 	program := s.AgentProgram(arch)
 	if program == nil {
-		return fail(errs.New(errs.NotFound, "the servers have no agent for %s", arch).WithHint("put provisionr-agent-%s into the folder of agents of every server", arch))
+		return fail(errs.New(errs.NotFound, "the servers have no agent for %s", arch).WithHint("put provisionr-agent-%s in the --agent-dir of every server", arch))
 	}
 	if runs(m, program, s.Version) {
 		r.State, r.Version = upgradeCurrent, m.GetStatus().GetAgent().GetVersion()
@@ -115,8 +115,8 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fail(errs.New(errs.Timeout, "the new agent has not connected within %s: the old one takes over again by itself", timeout).
-				WithHint("`provisionr events` says why, once the old agent is back"))
+			return fail(errs.New(errs.Timeout, "the new agent has not connected within %s: the machine rolls back to the old one", timeout).
+				WithHint("`provisionr events` shows the reason once the old agent reconnects"))
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilitie
 	case err != nil:
 		q.fail(errs.Invalid, "%s", err)
 	case len(data) > c.UserDataLimit:
-		q.fail(errs.Invalid, "the user-data has %d bytes, but the provider takes %d: name fewer servers", len(data), c.UserDataLimit)
+		q.fail(errs.Invalid, "the user-data has %d bytes, but the provider's limit is %d: use fewer server addresses", len(data), c.UserDataLimit)
 	}
 }
 

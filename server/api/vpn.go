@@ -121,6 +121,5 @@ func outgrown(snapshot *state.Snapshot, pool *provisionrv1.Pool) string {
 	if relay || machines <= limit {
 		return ""
 	}
-	return fmt.Sprintf("vpn %s has %d machines then, more than its meshLimit of %d, and no relay: each machine that joins changes all others. "+
-		"Give a pool that all can reach vpn: {name: %s, relay: true}", name, machines, limit, name)
+	return fmt.Sprintf("vpn %s would have %d machines, more than its meshLimit of %d, and no relay: each new machine reconfigures all others. Set vpn: {name: %s, relay: true} on a pool that all machines can reach", name, machines, limit, name)
 }

@@ -26,7 +26,7 @@ func (b *base) enterWatch() (leave func(), err error) {
 	case b.watches <- struct{}{}:
 		return func() { <-b.watches }, nil
 	default:
-		return nil, errs.New(errs.Exhausted, "cannot watch: %d watches run on this server", MaxWatches).
+		return nil, errs.New(errs.Exhausted, "cannot watch: this server has reached its limit of %d watches", MaxWatches).
 			WithHint("try another server, or poll")
 	}
 }

@@ -67,11 +67,11 @@ func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.Ac
 // zoneConsequences says what a change of a zone means for those who ask for its names.
 func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
 	if signs(before) && !signs(after) {
-		c.Warnings = append(c.Warnings, "the zone is not signed any more: as long as its parent zone has a DS record, nobody who validates can reach it")
+		c.Warnings = append(c.Warnings, "the zone will no longer be signed: validating resolvers will reject it while its parent zone has a DS record")
 	}
 	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
 		if secret := k.GetSecret(); snapshot.Secret(secret) == nil {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: key %s opens no transfer until it is set with `provisionr secret set %s`", secret, k.GetName(), secret))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: transfers with key %s are refused until you run `provisionr secret set %s`", secret, k.GetName(), secret))
 		}
 	}
 }

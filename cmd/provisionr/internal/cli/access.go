@@ -27,8 +27,8 @@ func newToken(o *options) *cobra.Command {
 	)
 	create := &cobra.Command{
 		Use:   "create NAME",
-		Short: "Make a token that lets its bearer act as a user",
-		Long:  "Make a token that lets its bearer act as a user, and print it: it is never shown again.",
+		Short: "Create an API token",
+		Long:  "Create a token that lets its bearer act as a user. The token is printed once and cannot be retrieved later.",
 		Args:  cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			r, err := roleNamed(role)
@@ -48,8 +48,8 @@ func newToken(o *options) *cobra.Command {
 		}),
 	}
 	create.Flags().StringVar(&user, "user", "", "user to act as (default: yourself)")
-	create.Flags().StringVar(&role, "role", "viewer", "viewer, operator or admin; at most the user's own")
-	create.Flags().DurationVar(&ttl, "ttl", 0, "how long it is good for (default: the server's)")
+	create.Flags().StringVar(&role, "role", "viewer", "viewer, operator or admin; cannot exceed the user's role")
+	create.Flags().DurationVar(&ttl, "ttl", 0, "token lifetime (default: 90 days)")
 	all := &cobra.Command{
 		Use:   "list",
 		Short: "List tokens, without their secrets",
@@ -61,7 +61,7 @@ func newToken(o *options) *cobra.Command {
 	list.register(all)
 	remove := &cobra.Command{
 		Use:               "delete NAME",
-		Short:             "Delete a token: its bearers are refused from now on",
+		Short:             "Revoke a token",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("tokens")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -82,7 +82,7 @@ func roleNamed(name string) (provisionrv1.Role, error) {
 			return provisionrv1.Role(v.Number()), nil
 		}
 	}
-	return 0, errs.New(errs.Invalid, "there is no role %q", name).WithHint("viewer, operator or admin")
+	return 0, errs.New(errs.Invalid, "unknown role %q", name).WithHint("use viewer, operator or admin")
 }
 
 type issueFlags struct {
@@ -96,30 +96,32 @@ func newUser(o *options) *cobra.Command {
 	var f issueFlags
 	issue := &cobra.Command{
 		Use:   "issue-cert USER",
-		Short: "Make a key and have a client certificate for a user signed",
-		Long: `Make a key and have a client certificate for an existing user signed. The key never leaves this host.
+		Short: "Issue a client certificate for a user",
+		Long: `Generate a private key and request a client certificate for an existing user. The key never leaves
+this host.
 
-USER.pem, USER.key and ca.pem are written; with --add-context they become a context of that name.`,
+The command writes USER.pem, USER.key and ca.pem. With --add-context, it also adds a context that
+uses them.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("users")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			return runIssue(ctx, c, o.streams, f, args[0])
 		}),
 	}
-	issue.Flags().StringVar(&f.dir, "out", ".", "folder for the files")
-	issue.Flags().StringVar(&f.context, "add-context", "", "also add a context of this name")
-	issue.Flags().DurationVar(&f.ttl, "ttl", 90*24*time.Hour, "how long the certificate is good for")
-	return group("user", "Manage client certificates; users are applied as manifests", issue, newRevoke(o))
+	issue.Flags().StringVar(&f.dir, "out", ".", "directory to write the files to")
+	issue.Flags().StringVar(&f.context, "add-context", "", "also add a context with this name")
+	issue.Flags().DurationVar(&f.ttl, "ttl", 90*24*time.Hour, "certificate lifetime")
+	return group("user", "Manage client certificates (create users with apply)", issue, newRevoke(o))
 }
 
 func newRevoke(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "revoke-cert SERIAL|FILE",
-		Short: "Refuse a client certificate from now on",
-		Long: `Refuse a client certificate from now on, and end what its bearer has open. Give its serial number, which events of the reason
-CertificateIssued and the servers' logs show, or the certificate's file.
+		Short: "Revoke a client certificate",
+		Long: `Revoke a client certificate and end its open calls. Pass the certificate file, or the serial number
+from a CertificateIssued event or the server log.
 
-Deleting a user, or disabling it in the manifest, refuses all certificates and tokens of the user.`,
+To block all of a user's certificates and tokens, delete the user or disable it in its manifest.`,
 		Args: cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			serial := strings.ToLower(args[0])
@@ -156,7 +158,7 @@ func runIssue(ctx context.Context, c *client, s Streams, f issueFlags, user stri
 	if err != nil {
 		return err
 	}
-	// Those of the context may be from before the last rotation.
+	// The CA certificates in the context may predate the last rotation.
 	if cluster, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{}); err == nil && roots(cluster) != "" {
 		ca = []byte(roots(cluster))
 	}

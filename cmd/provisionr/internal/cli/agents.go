@@ -14,18 +14,19 @@ import (
 )
 
 func newAgents(o *options) *cobra.Command {
-	return group("agents", "Act on the agents of machines", newAgentsUpgrade(o))
+	return group("agents", "Manage the agents on machines", newAgentsUpgrade(o))
 }
 
 func newAgentsUpgrade(o *options) *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "upgrade SELECTOR",
-		Short: "Give machines the agent that the servers hold",
-		Long: `Give a machine (by slot, FQDN or id), all of a pool (pool/NAME), or all machines (all) the agent that the servers hold.
+		Short: "Upgrade agents to the version that the servers provide",
+		Long: `Upgrade agents to the version that the servers provide. Select one machine (by slot, FQDN or ID), a
+pool (pool/NAME) or every machine (all).
 
-One machine of a pool follows the other. The first that does not come back with the new agent ends it: that machine takes its
-old agent again by itself, and no other is begun. The exit code is 1 then.`,
+Each pool is upgraded one machine at a time. If a new agent fails to reconnect, that machine rolls
+back, the upgrade stops, and the exit code is 1.`,
 		Example:           `  provisionr agents upgrade pool/web`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
@@ -33,7 +34,7 @@ old agent again by itself, and no other is begun. The exit code is 1 then.`,
 			return runUpgrade(ctx, c, o.streams, args[0], timeout)
 		}),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Minute, "how long each machine may take to come back")
+	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Minute, "how long to wait for each agent to reconnect")
 	return cmd
 }
 

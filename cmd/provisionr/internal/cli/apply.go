@@ -17,7 +17,7 @@ type waitFlags struct {
 }
 
 func (f *waitFlags) register(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Minute, "give up waiting after this time; 0 waits for ever")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Minute, "stop waiting after this time; 0 means no limit")
 }
 
 // bound returns ctx with the timeout.
@@ -39,14 +39,17 @@ func newApply(o *options) *cobra.Command {
 	var f applyFlags
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
-		Short: "Create or change objects, and watch pools become ready",
-		Long: `Create or change all objects of a manifest, or none.
+		Short: "Apply a manifest and wait until its pools are ready",
+		Long: `Create or update all objects in a manifest, atomically.
 
-The plan is shown first, begins with what it takes away, and is confirmed at a terminal or by --yes. Then the machines are shown
-until the change is proven on all of them: the first one tries it, the others follow, and what works is interrupted in turns. A change
-with which a machine fails goes no further, and ends the command with exit code 1. Ctrl-C ends the watching only: the servers go on.
+The command shows the plan, starting with anything it would remove, and asks for confirmation. It
+then reports progress until the change is proven on every machine. By default one machine gets the
+change first, and service restarts stay within safety.maxUnavailable.
 
-With --at-once, for emergencies, all machines take the change now and together, whatever that interrupts.`,
+If the change fails on a machine, the rollout halts and the exit code is 1. Ctrl-C stops the
+waiting, not the rollout.
+
+In an emergency, --at-once changes all machines together, even if that causes an outage.`,
 		Example: `  provisionr apply -f examples/zookeeper.yaml --ssh-key ~/.ssh/id_ed25519.pub
   provisionr apply -f pools/ --yes --no-wait`,
 		Args: cobra.NoArgs,
@@ -62,8 +65,8 @@ With --at-once, for emergencies, all machines take the change now and together, 
 	}
 	f.manifest.register(cmd)
 	f.wait.register(cmd)
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&f.atOnce, "at-once", false, "for emergencies: all machines take the change now and together, and may all be out of service")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&f.atOnce, "at-once", false, "for emergencies: change all machines together, even if that causes an outage")
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for pools to become ready")
 	return cmd
 }
@@ -88,7 +91,7 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 		var question strings.Builder
 		writeLosses(&question, plan.Changes)
 		if together {
-			fmt.Fprintf(&question, "! all machines of %s are changed together: what they serve may be down until they are proven again\n", strings.Join(pools, ", "))
+			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}
 		fmt.Fprintf(&question, "apply %s?", counted(n, "change"))
 		if err := ask(ctx, s, question.String()); err != nil {

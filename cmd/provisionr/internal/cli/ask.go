@@ -16,7 +16,7 @@ func Confirm(ctx context.Context, s Streams, question string) error { return ask
 // ask puts a question to the person at the terminal. Without one, --yes is needed.
 func ask(ctx context.Context, s Streams, question string) error {
 	if !isTerminal(s.In) {
-		return errs.New(errs.Invalid, "cannot ask for confirmation: the input is not a terminal").WithHint("give --yes")
+		return errs.New(errs.Invalid, "cannot ask for confirmation: the input is not a terminal").WithHint("pass --yes")
 	}
 	fmt.Fprintf(s.Err, "%s [y/N] ", question)
 	answer := make(chan string, 1)

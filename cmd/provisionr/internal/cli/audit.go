@@ -12,23 +12,23 @@ import (
 )
 
 func newAudit(o *options) *cobra.Command {
-	return group("audit", "Compare the records with what there is", newAuditCloud(o))
+	return group("audit", "Compare the cluster's records with reality", newAuditCloud(o))
 }
 
 func newAuditCloud(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:   "cloud [PROVIDER...]",
-		Short: "Line up what providers have with the records",
-		Long: `Line up what providers have with the records: every instance that carries this cluster's tag, and every machine.
+		Short: "Find orphaned and missing instances",
+		Long: `Compare the instances that carry this cluster's tag with the cluster's machine records.
 
-  matched    an instance that a record explains
-  expected   about to come, or has just gone
-  orphan     an instance that no record explains: it is deleted after a grace period
-  missing    a machine that the provider does not have: it is replaced
-  kept       a disk that outlives its machines: it belongs to the slot, whose next machine gets it
+  matched    the instance has a record
+  expected   the machine is being launched or was just deleted
+  orphan     the instance has no record; it will be deleted after a grace period
+  missing    the record has no instance; the machine will be replaced
+  kept       a disk that is kept for its slot's next machine
 
-The exit code is 1 if anything is an orphan or missing, or a provider gave no complete list.`,
+The exit code is 1 if anything is orphaned or missing, or if a provider's listing is incomplete.`,
 		ValidArgsFunction: o.completeNames(resourceOf("providers")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			return runAudit(ctx, c, o.streams, f, args)

@@ -14,10 +14,11 @@ import (
 func newTransfer(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer [SERVER]",
-		Short: "Have another server lead, as before work on the leader's host",
-		Long: `Have another server lead, as before work on the leader's host. Without a name it is the one that has caught up best.
+		Short: "Transfer leadership to another server",
+		Long: `Transfer leadership to another server, for example before maintenance on the leader's host. The
+default is the most up-to-date server.
 
-A server that is stopped hands over by itself.`,
+A leader that shuts down cleanly transfers leadership automatically.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			request := &provisionrv1.TransferLeadershipRequest{}
@@ -41,11 +42,13 @@ func newRotateAuthority(o *options) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "rotate-authority [tls|ssh]",
-		Short: "Make a new key that certifies servers, agents and users, or ssh logins and hosts",
-		Long: `Make a new key that certifies servers, agents and users (tls, the default), or ssh logins and hosts (ssh).
+		Short: "Rotate the TLS or SSH certificate authority",
+		Long: `Create a new signing key for the TLS authority (the default), which certifies servers, agents and
+users, or for the SSH authority, which certifies logins and hosts.
 
-The key before stays trusted for a time, which --keep says: a machine that is off for longer must be replaced, and users need a new
-certificate by then (provisionr user issue-cert). While a server is off, the key before is trusted for longer.`,
+The old key stays trusted for the time set by --keep, or longer if a server is offline. Users must
+get a new certificate within that time (provisionr user issue-cert). A machine that is offline for
+the whole time must be replaced.`,
 		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"tls", "ssh"},
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -54,7 +57,7 @@ certificate by then (provisionr user issue-cert). While a server is off, the key
 				request.Purpose = args[0]
 			}
 			if !yes {
-				question := fmt.Sprintf("make a new key, and end the trust in the present one in %d days?", int(keep.Hours()/24))
+				question := fmt.Sprintf("create a new key and stop trusting the current one in %d days?", int(keep.Hours()/24))
 				if err := ask(ctx, o.streams, question); err != nil {
 					return err
 				}
@@ -63,20 +66,20 @@ certificate by then (provisionr user issue-cert). While a server is off, the key
 			if err != nil {
 				return err
 			}
-			text := "a new key signs; the one before is trusted until %s\n"
+			text := "the new key is now signing; the previous key is trusted until %s\n"
 			if request.Purpose == "ssh" {
-				text = "machines trust a new key; it signs in place of the present one from %s on\n"
+				text = "machines now trust the new key; it takes over signing on %s\n"
 			}
 			fmt.Fprintf(o.streams.Out, text, r.GetUntil().AsTime().Local().Format(time.DateTime))
 			return nil
 		}),
 	}
-	cmd.Flags().DurationVar(&keep, "keep", 30*24*time.Hour, "how long the present key is trusted")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().DurationVar(&keep, "keep", 30*24*time.Hour, "how long the current key stays trusted")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }
 
-// authorityText says what an authority is for, and how long.
+// authorityText describes an authority's purpose and validity.
 func authorityText(a *provisionrv1.AuthorityStatus) string {
 	text := fmt.Sprintf("%s %.16s", a.GetPurpose(), a.GetId())
 	if a.GetSigns() {

@@ -61,7 +61,7 @@ type client struct {
 	workflows   provisionrv1.WorkflowServiceClient
 }
 
-// run makes a command's RunE out of a function that needs a connection. Errors lose their RPC form here.
+// run adapts a function that needs a connection into a cobra RunE, and converts its RPC errors for display.
 func (o *options) run(f func(ctx context.Context, c *client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := o.dial()
@@ -107,7 +107,7 @@ func (o *options) dial() (*client, error) {
 	return dial(c, c.Learned())
 }
 
-// dial connects to the first server that answers: of those that the context names, or else of those that were learned.
+// dial connects to the first reachable server, trying the context's servers before those discovered earlier.
 func dial(c *contexts.Context, learned contexts.Learned) (*client, error) {
 	var certificate *tls.Certificate
 	var err error
@@ -126,12 +126,12 @@ func dial(c *contexts.Context, learned contexts.Learned) (*client, error) {
 			continue
 		}
 		if _, _, err := net.SplitHostPort(s); err != nil {
-			return nil, errs.New(errs.Invalid, "cannot use server %q: %w", s, err).WithHint("give HOST:PORT, as 127.0.0.1:7443")
+			return nil, errs.New(errs.Invalid, "cannot use server %q: %w", s, err).WithHint("use HOST:PORT, for example 127.0.0.1:7443")
 		}
 		addresses = append(addresses, resolver.Endpoint{Addresses: []resolver.Address{{Addr: s}}})
 	}
 	if len(addresses) == 0 {
-		return nil, errs.New(errs.Invalid, "cannot connect: context %s has no servers", c.Name).WithHint("give --server HOST:PORT")
+		return nil, errs.New(errs.Invalid, "cannot connect: context %s has no servers", c.Name).WithHint("pass --server HOST:PORT")
 	}
 	// pick_first tries one address after the other, and the next one when a connection is lost.
 	names := manual.NewBuilderWithScheme("provisionr")
@@ -165,7 +165,7 @@ func dial(c *contexts.Context, learned contexts.Learned) (*client, error) {
 	}, nil
 }
 
-// transport makes TLS out of a context: the server proves its identity by the CA, not by a host name.
+// transport builds the TLS credentials for a context. Servers are verified against the cluster's CA, not by host name.
 func transport(c *contexts.Context, learned string, certificate *tls.Certificate) (credentials.TransportCredentials, error) {
 	ca, err := text(c.CA, c.Path(c.CAFile), "CA")
 	if err != nil {
@@ -208,7 +208,7 @@ func clientCertificate(c *contexts.Context) (*tls.Certificate, error) {
 	}
 	if time.Now().After(certificate.Leaf.NotAfter) {
 		return nil, errs.New(errs.Unauthenticated, "cannot use the certificate of context %s: it expired on %s", c.Name,
-			certificate.Leaf.NotAfter.Format(time.DateOnly)).WithHint("have an admin run `provisionr user issue-cert`")
+			certificate.Leaf.NotAfter.Format(time.DateOnly)).WithHint("ask an admin to run `provisionr user issue-cert`")
 	}
 	return certificate, nil
 }
@@ -248,7 +248,7 @@ func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]strin
 
 func (b bearer) RequireTransportSecurity() bool { return true }
 
-// explain turns an error of a call into one for a person.
+// explain rewrites an RPC error for display and adds a hint.
 func (c *client) explain(err error) error {
 	var code exit
 	if err == nil || errors.As(err, &code) {
@@ -256,7 +256,7 @@ func (c *client) explain(err error) error {
 	}
 	err = errs.FromRPC(err)
 	hint := errs.HintOf(err)
-	// How often gRPC has tried is no news to a person.
+	// The number of gRPC retries does not help the user.
 	if _, last, tried := strings.Cut(err.Error(), " attempts: rpc error: code = Unavailable desc = "); tried {
 		err = errs.New(errs.Unavailable, "%s", last).WithHint("%s", hint)
 	}
@@ -271,7 +271,7 @@ func (c *client) explain(err error) error {
 			reason = text
 		}
 		if hint == "" {
-			hint = "is the server running? `provisionr context list` shows where this looks"
+			hint = "is the server running? `provisionr context list` shows the configured addresses"
 		}
 		return errs.New(errs.Unavailable, "cannot reach a server of context %s at %s: %s", c.context.Name,
 			strings.Join(c.context.Servers, ", "), strings.TrimPrefix(reason, "transport: ")).WithHint("%s", hint)

@@ -27,7 +27,7 @@ func newConsole(o *options) *cobra.Command {
 	}
 }
 
-// harmless removes what a console could do to the terminal of the person who reads it.
+// harmless strips control characters, so that console output cannot manipulate the user's terminal.
 func harmless(s string) string {
 	lines := strings.SplitAfter(s, "\n")
 	for i, line := range lines {

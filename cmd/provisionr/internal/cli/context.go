@@ -13,7 +13,7 @@ import (
 func newContext(o *options) *cobra.Command {
 	list := &cobra.Command{
 		Use:   "list",
-		Short: "List the clusters of the context file",
+		Short: "List the configured contexts",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			path, file, err := loadContexts()
@@ -51,7 +51,7 @@ func newContext(o *options) *cobra.Command {
 				return err
 			}
 			if file.Find(args[0]) == nil {
-				return errs.New(errs.NotFound, "there is no context %q", args[0]).WithHint("`provisionr context list` shows all")
+				return errs.New(errs.NotFound, "there is no context %q", args[0]).WithHint("`provisionr context list` shows the available contexts")
 			}
 			file.Current = args[0]
 			return file.Save(path)
@@ -59,7 +59,7 @@ func newContext(o *options) *cobra.Command {
 	}
 	remove := &cobra.Command{
 		Use:   "delete NAME",
-		Short: "Forget a cluster; the cluster itself is not touched",
+		Short: "Remove a context without affecting its cluster",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			path, err := contexts.DefaultPath()

@@ -40,7 +40,7 @@ func newDelete(o *options) *cobra.Command {
 		{"zone", "Delete a zone that no pool uses", "delete zone %s?", infra("zones")},
 		{"network", "Delete a network that no pool uses", "delete network %s?", infra("networks")},
 		{"provider", "Delete a provider that nothing uses", "delete provider %s?", infra("providers")},
-		{"disk", "Delete a disk that outlived its machine; provisionr audit cloud lists them", "delete disk %s and all that is on it, for ever?", infra("disks")},
+		{"disk", "Delete a kept disk (list them with provisionr audit cloud)", "permanently delete disk %s and its data?", infra("disks")},
 		{"user", "Delete a user", "delete user %s?", func(ctx context.Context, c *client, name string) error {
 			_, err := c.access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: name})
 			return err
@@ -60,7 +60,7 @@ func newDelete(o *options) *cobra.Command {
 		if r := resourceOf(k.kind); r.fetch != nil {
 			sub.ValidArgsFunction = o.completeNames(r)
 		}
-		sub.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+		sub.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
 		if k.kind == "pool" {
 			sub.Flags().BoolVar(&f.wait, "wait", false, "wait until the last machine is gone")
 			f.timeout.register(sub)

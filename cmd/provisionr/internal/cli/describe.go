@@ -16,7 +16,7 @@ import (
 func newDescribe(o *options) *cobra.Command {
 	pool := &cobra.Command{
 		Use:               "pool NAME",
-		Short:             "Tell all about a pool",
+		Short:             "Show the details of a pool",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -25,14 +25,14 @@ func newDescribe(o *options) *cobra.Command {
 	}
 	machine := &cobra.Command{
 		Use:               "machine NAME",
-		Short:             "Tell all about a machine",
+		Short:             "Show the details of a machine",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			return describeMachine(ctx, c, o.streams.Out, args[0])
 		}),
 	}
-	return group("describe", "Tell all about a pool or machine", pool, machine)
+	return group("describe", "Show the details of a pool or machine", pool, machine)
 }
 
 // details writes names and values in two columns.
@@ -95,7 +95,7 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 		d.field("change", fmt.Sprintf("%s: %s", change.GetState(), change.GetReason()))
 		d.field("next", change.GetNext())
 		if len(change.GetRemedies()) > 0 {
-			d.field("what you can do", "provisionr rollout status "+name+" lists it")
+			d.field("what you can do", "provisionr rollout status "+name+" lists the options")
 		}
 	}
 	d.field("created", age(p.GetMetadata().GetCreated())+" ago")
@@ -130,7 +130,7 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 	return d.events(events.Events)
 }
 
-// proofs tells the failed ones and sums up.
+// proofs prints the failed proofs and a summary.
 func (d details) proofs(m matrix) {
 	if len(m.assumptions) > 0 {
 		d.title("Proofs")

@@ -14,15 +14,14 @@ import (
 // display shows a scene as it changes.
 type display interface {
 	update(scene)
-	// note says something that is not in the scene.
+	// note prints a message alongside the scene.
 	note(string)
 	finish(scene)
 	// patience is how long to wait for a change before looking again.
 	patience() time.Duration
 }
 
-// lineDisplay writes one line for each change of a machine's phase, and of what a ready one is at or fails at: for logs and
-// pipes.
+// lineDisplay is the display for logs and pipes. It prints a line when a machine's phase or a ready machine's message changes.
 type lineDisplay struct {
 	out    io.Writer
 	phases map[string]provisionrv1.Phase
@@ -69,8 +68,8 @@ func (d *lineDisplay) note(text string) {
 
 func (d *lineDisplay) finish(now scene) { writeScene(d.out, now, false) }
 
-// screenDisplay redraws a table in place on a terminal. It never draws more lines than the terminal has, for it could
-// not go back over those that have scrolled away.
+// screenDisplay redraws a table in place on a terminal. It stays within the terminal's height, because lines that have scrolled
+// off cannot be redrawn.
 type screenDisplay struct {
 	out           io.Writer
 	width, height int

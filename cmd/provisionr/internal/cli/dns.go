@@ -16,7 +16,7 @@ func newDNS(o *options) *cobra.Command {
 	)
 	records := &cobra.Command{
 		Use:   "records",
-		Short: "List every record that the servers answer",
+		Short: "List all DNS records",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
 			r, err := c.infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Zone: zone})
@@ -33,7 +33,7 @@ func newDNS(o *options) *cobra.Command {
 		}),
 	}
 	f.register(records)
-	records.Flags().StringVar(&zone, "zone", "", "only this zone, by its domain")
-	return group("dns", "Look at the cluster's DNS, and exchange DNSSEC keys",
+	records.Flags().StringVar(&zone, "zone", "", "only the zone with this domain")
+	return group("dns", "Inspect DNS records and manage DNSSEC keys",
 		records, newZoneKeys(o), newDS(o), newRollKey(o), newActivateKey(o))
 }

@@ -19,7 +19,7 @@ func newZoneKeys(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:   "keys [ORIGIN]",
-		Short: "List the DNSSEC keys of zones, and what comes next for each",
+		Short: "List DNSSEC keys and the next step for each",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			keys, err := zoneKeys(ctx, c, strings.Join(args, ""))
@@ -51,9 +51,9 @@ func zoneKeys(ctx context.Context, c *client, origin string) ([]*provisionrv1.Zo
 func newDS(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ds ORIGIN",
-		Short: "Print the DS records that the parent zone is to have",
-		Long: `Print the DS records of a signed zone, which its parent zone is to have: those of the active key, and of the one that
-is to follow it.`,
+		Short: "Print the DS records to add to the parent zone",
+		Long: `Print the DS records to add to the parent zone: one for the active key and, during a rollover, one
+for its successor.`,
 		Example: "  provisionr dns ds provisionr.internal",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -63,7 +63,7 @@ is to follow it.`,
 			}
 			keys = slices.DeleteFunc(keys, func(k *provisionrv1.ZoneKeyInfo) bool { return k.GetState() == "retired" })
 			if len(keys) == 0 {
-				return errs.New(errs.NotFound, "zone %s is not signed", args[0]).WithHint("set spec.dnssec of its Zone; `provisionr dns keys` lists the zones that are")
+				return errs.New(errs.NotFound, "zone %s is not signed", args[0]).WithHint("set spec.dnssec in its Zone; `provisionr dns keys` lists the signed zones")
 			}
 			for _, k := range keys {
 				fmt.Fprintln(o.streams.Out, k.GetDs())
@@ -76,11 +76,11 @@ is to follow it.`,
 func newRollKey(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "roll ORIGIN",
-		Short: "Publish a new DNSSEC key beside the active one",
-		Long: `Publish a new DNSSEC key of a zone beside the active one, which goes on signing, and print its DS record.
+		Short: "Start a DNSSEC key rollover",
+		Long: `Publish a new DNSSEC key alongside the active one, and print its DS record.
 
-When the parent zone has the record, and resolvers had the time to learn the key, have it sign with
-` + "`provisionr dns activate`" + `.`,
+The active key keeps signing. Add the DS record to the parent zone, wait for resolver caches to
+expire, and then run "provisionr dns activate".`,
 		Example: "  provisionr dns roll provisionr.internal",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -106,19 +106,20 @@ func newActivateKey(o *options) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "activate ORIGIN TAG",
-		Short: "Have a published DNSSEC key sign",
-		Long: `Have a published DNSSEC key sign in the place of the active one, which is retired, and removed two days later.
+		Short: "Start signing with a published DNSSEC key",
+		Long: `Start signing with a published DNSSEC key. The previous key is retired, and removed two days later.
 
-Without its DS record in the parent zone, the zone cannot be validated any more when that key is gone.`,
+Add the new key's DS record to the parent zone first. Otherwise validation fails once the previous
+key is removed.`,
 		Example: "  provisionr dns activate provisionr.internal 12345",
 		Args:    cobra.ExactArgs(2),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			tag, err := strconv.ParseUint(args[1], 10, 16)
 			if err != nil {
-				return errs.New(errs.Invalid, "%q is not the tag of a key", args[1]).WithHint("see provisionr dns keys %s", args[0])
+				return errs.New(errs.Invalid, "%q is not a key tag", args[1]).WithHint("see provisionr dns keys %s", args[0])
 			}
 			if !yes {
-				if err := ask(ctx, o.streams, fmt.Sprintf("does the parent zone of %s have the DS record of key %d, for as long as that record's TTL?", args[0], tag)); err != nil {
+				if err := ask(ctx, o.streams, fmt.Sprintf("has the parent zone of %s published the DS record of key %d for at least one TTL?", args[0], tag)); err != nil {
 					return err
 				}
 			}
@@ -129,6 +130,6 @@ Without its DS record in the parent zone, the zone cannot be validated any more 
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }

@@ -28,7 +28,7 @@ func newEvents(o *options) *cobra.Command {
 	var f eventFlags
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "Show what has happened",
+		Short: "Show the event log",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
 			return runEvents(ctx, c, o.streams, f)
@@ -36,9 +36,9 @@ func newEvents(o *options) *cobra.Command {
 	}
 	f.output.register(cmd, "text", "json")
 	flags := cmd.Flags()
-	flags.BoolVarP(&f.follow, "follow", "F", false, "go on with what happens, until Ctrl-C")
-	flags.StringVar(&f.pool, "pool", "", "only about this pool")
-	flags.StringVar(&f.machine, "machine", "", "only about this machine")
+	flags.BoolVarP(&f.follow, "follow", "F", false, "stream new events until Ctrl-C")
+	flags.StringVar(&f.pool, "pool", "", "only events for this pool")
+	flags.StringVar(&f.machine, "machine", "", "only events for this machine")
 	flags.Uint64Var(&f.after, "after", 0, "only after this log index")
 	flags.Uint32Var(&f.limit, "limit", 100, "show at most this many past events")
 	return cmd
@@ -66,7 +66,7 @@ func runEvents(ctx context.Context, c *client, s Streams, f eventFlags) error {
 		if !errors.Is(err, io.EOF) && !errs.Is(errs.FromRPC(err), errs.Unavailable) {
 			return err
 		}
-		// The server went away; another one goes on after the last event seen.
+		// The connection was lost. Resume after the last event received.
 		if pause(ctx, time.Second) != nil {
 			return exitInterrupted
 		}

@@ -25,15 +25,15 @@ func (f *fake) rollout(pool string) *provisionrv1.RolloutStatus {
 	}
 	switch {
 	case pool == "bad":
-		r.State, r.Reason, r.Next, r.StateSince = "halted", "bad-1 fails with it", "nothing by itself: bad-2 stay as they are", hoursAgo()
+		r.State, r.Reason, r.Next, r.StateSince = "halted", "bad-1 fails with it", "nothing until you act: bad-2 will stay unchanged", hoursAgo()
 		r.Machines = append(r.Machines, machine("1", "failing", "zookeeper.service: \x1b[31munknown option"), machine("2", "held", "it keeps generation 4 for now"))
 		r.Remedies = []*provisionrv1.Remedy{
-			{Command: "provisionr rollout undo bad", Effect: "gives all machines what they had with generation 4, which was proven"},
+			{Command: "provisionr rollout undo bad", Effect: "rolls back to generation 4, the last proven one"},
 			{Command: "provisionr apply -f FILE", Effect: "with a corrected manifest"},
 		}
 	case pool == "paused":
 		r.State, r.Reason = "paused", "an audit"
-		r.Remedies = []*provisionrv1.Remedy{{Command: "provisionr rollout resume paused", Effect: "has it go on"}}
+		r.Remedies = []*provisionrv1.Remedy{{Command: "provisionr rollout resume paused", Effect: "continues the rollout"}}
 		r.Settled = 0
 	case pool != "waves" || f.looks > 4:
 		r.State, r.Reason = "done", "generation 1 is proven on all machines"
@@ -85,13 +85,13 @@ func (f *fake) PauseRollout(_ context.Context, r *provisionrv1.PauseRolloutReque
 
 func (f *fake) ResumeRollout(_ context.Context, r *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	if r.AtOnce {
-		return steered(true, "all machines of pool "+r.Pool+" take generation 1 now, together")
+		return steered(true, "all machines of pool "+r.Pool+" are applying generation 1 at once")
 	}
 	return steered(false, "there is nothing to resume: pool "+r.Pool+" is neither paused nor halted")
 }
 
 func (f *fake) AbortRollout(context.Context, *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	return nil, errs.New(errs.Conflict, "cannot halt generation 1: it is on all machines already").WithHint("`provisionr rollout undo zk` gives them what they had before")
+	return nil, errs.New(errs.Conflict, "cannot halt generation 1: it is on all machines already").WithHint("`provisionr rollout undo zk` rolls it back")
 }
 
 func (f *fake) UndoRollout(_ context.Context, r *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {

@@ -418,7 +418,7 @@ func (f *fake) AuditProvider(_ context.Context, r *provisionrv1.AuditProviderReq
 	case "vms":
 		return &provisionrv1.AuditProviderResponse{}, nil
 	}
-	return nil, errs.New(errs.Unavailable, `cannot audit provider %s: it gave no complete list: connection error: desc = "transport: cannot reach server s3"`, r.Name)
+	return nil, errs.New(errs.Unavailable, `cannot audit provider %s: its listing is incomplete: connection error: desc = "transport: cannot reach server s3"`, r.Name)
 }
 
 func (f *fake) event() *provisionrv1.Event {

@@ -33,7 +33,7 @@ type getFlags struct {
 
 func newGet(o *options) *cobra.Command {
 	cmd := &cobra.Command{Use: "get KIND [NAME...]", Short: "List objects of a kind",
-		Long: "List objects of a kind, all or by name. -o manifest prints what could be applied again.",
+		Long: "List all objects of a kind, or the named ones. With -o manifest, the output can be applied again.",
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	for _, r := range resources() {
 		var f getFlags
@@ -52,10 +52,10 @@ func newGet(o *options) *cobra.Command {
 		}
 		f.output.register(sub, formats...)
 		if slices.Contains([]string{"machines", "slots", "events"}, r.name) {
-			sub.Flags().StringVar(&f.pool, "pool", "", "only those of this pool")
+			sub.Flags().StringVar(&f.pool, "pool", "", "only objects in this pool")
 		}
 		if r.name == "machines" {
-			sub.Flags().BoolVar(&f.gone, "gone", false, "also machines that are gone")
+			sub.Flags().BoolVar(&f.gone, "gone", false, "include recently deleted machines")
 		}
 		cmd.AddCommand(sub)
 	}
@@ -117,7 +117,7 @@ func (o *options) completeNames(r resource) cobra.CompletionFunc {
 	}
 }
 
-// messages makes a list of any messages out of one of some.
+// messages converts a typed slice to []proto.Message.
 func messages[T proto.Message](list []T, err error) ([]proto.Message, error) {
 	out := make([]proto.Message, 0, len(list))
 	for _, m := range list {
@@ -149,7 +149,7 @@ func resourceOf(name string) resource {
 	return resource{}
 }
 
-// slots are streamed, for the API has no list of them: all until the bookmark.
+// slots reads the watch stream up to its first bookmark, because the API has no method that lists slots.
 func slots(ctx context.Context, c *client, pool string) ([]*provisionrv1.Slot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

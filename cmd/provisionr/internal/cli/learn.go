@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// learnEvery is how often the command line asks who the servers are.
+	// learnEvery is how often the CLI refreshes its list of servers.
 	learnEvery = 10 * time.Minute
-	// learnTimeout bounds what a command takes longer for that.
+	// learnTimeout limits the delay that a refresh adds to a command.
 	learnTimeout = time.Second
 )
 
-// learn remembers the cluster's servers and authorities for when those that the context names are gone. That it cannot is no error: the
-// command has done its work, and the next one asks again.
+// learn caches the cluster's servers and CA certificates, as a fallback for those in the context. Failures are ignored: the
+// command has already done its work, and the next one tries again.
 func (c *client) learn(ctx context.Context) {
 	if time.Since(c.context.Learned().At) < learnEvery {
 		return
@@ -34,18 +34,18 @@ func (c *client) learn(ctx context.Context) {
 	_ = c.context.Learn(contexts.Learned{Servers: r.GetServers(), CA: roots(r), At: time.Now()})
 }
 
-// certificateSoon is how long before the end of their certificate users are told.
+// certificateSoon is how long before expiry users are warned about their certificate.
 const certificateSoon = 14 * 24 * time.Hour
 
-// warn tells of a certificate that ends soon: afterwards its user could not have another made.
+// warn prints a warning if the client certificate expires soon, while it can still be used to request a new one.
 func (c *client) warn(w io.Writer) {
 	if c.certificate == nil || time.Until(c.certificate.Leaf.NotAfter) > certificateSoon {
 		return
 	}
-	fmt.Fprintf(w, "your certificate ends on %s: have an admin run `provisionr user issue-cert` before\n", c.certificate.Leaf.NotAfter.Local().Format(time.DateOnly))
+	fmt.Fprintf(w, "your certificate expires on %s: ask an admin to run `provisionr user issue-cert` before then\n", c.certificate.Leaf.NotAfter.Local().Format(time.DateOnly))
 }
 
-// roots are the certificates by which the servers are known, in PEM; empty where the server does not say.
+// roots returns the cluster's TLS CA certificates in PEM, or "" if the server reports none.
 func roots(r *provisionrv1.GetClusterResponse) string {
 	var all strings.Builder
 	for _, a := range r.GetAuthorities() {

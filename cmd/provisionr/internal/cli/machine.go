@@ -11,21 +11,21 @@ import (
 )
 
 func newMachine(o *options) *cobra.Command {
-	return group("machine", "Act on a machine", newAdopt(o), newReboot(o), newReplace(o), newRemove(o))
+	return group("machine", "Adopt, reboot, replace or remove a machine", newAdopt(o), newReboot(o), newReplace(o), newRemove(o))
 }
 
 func newAdopt(o *options) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{
 		Use:   "adopt SLOT --address ADDRESS",
-		Short: "Say how a machine that exists joins as the machine of a slot",
-		Long: `Say how a machine that exists - bare metal, or another tool's - joins as the machine of a slot.
+		Short: "Print the command that joins an existing machine to a pool",
+		Long: `Print the command that joins an existing machine to an empty slot of a pool with a static provider.
 
-The slot is one of a pool whose provider is of kind static, and waits for its machine. What is printed is one line to run on
-that machine, which needs systemd and curl: it fetches a script from this cluster's server, whose key is pinned, and the
-script installs the agent. The line holds the machine's one-time token: whoever runs it first is that machine.
+Run the printed command on the machine, which needs systemd and curl. It downloads a script from a
+server, verified by its pinned key, and the script installs the agent. Keep the command secret: it
+contains a one-time token, and the first host to run it gets the slot.
 
-Running the command again prints the same line again, until the machine has joined.`,
+Until the machine has joined, you can run adopt again to print the same command.`,
 		Example:           `  provisionr machine adopt db-1 --address 192.0.2.7 | ssh 192.0.2.7 sh`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
@@ -34,13 +34,13 @@ Running the command again prints the same line again, until the machine has join
 			if err != nil {
 				return err
 			}
-			// Never with colours or cut: it is for a shell.
+			// The line is meant for a shell, so it is never coloured or truncated.
 			fmt.Fprintln(o.streams.Out, r.GetCommand())
 			fmt.Fprintf(o.streams.Err, "run this line on the machine at %s: it joins as %s\n", r.GetMachine().GetStatus().GetAddress(), machineName(r.GetMachine()))
 			return nil
 		}),
 	}
-	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the one given before)")
+	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the recorded address)")
 	return cmd
 }
 
@@ -48,10 +48,11 @@ func newReboot(o *options) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "reboot NAME",
-		Short: "Have a machine boot again",
-		Long: `Have a machine boot again, if the safety of its pool allows it: what must not be unavailable together is not.
+		Short: "Reboot a machine",
+		Long: `Reboot a machine, if its pool's safety.maxUnavailable allows it.
 
-The command ends when the machine has agreed. One that has not booted ten minutes later is degraded.`,
+The command returns once the agent accepts the request. A machine that has not rebooted after ten
+minutes is marked degraded.`,
 		Example:           `  provisionr machine reboot web-2 --reason "a new kernel"`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
@@ -64,7 +65,7 @@ The command ends when the machine has agreed. One that has not booted ten minute
 			return nil
 		}),
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the history")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	return cmd
 }
 
@@ -74,18 +75,18 @@ func newReplace(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:   "replace NAME",
-		Short: "Have another machine take a machine's place, in its turn",
-		Long: `Have another machine take a machine's place, when the safety of its pool allows it and its turn has come. What is on its disks is
-lost, but for disks that are kept.
+		Short: "Replace a machine within its pool's safety limits",
+		Long: `Replace a machine with a new one of the same name. Its data is lost, except on kept disks.
 
-Unlike delete machine, which acts at once, this waits like every change: provisionr rollout status says for what.`,
+Unlike "delete machine", which acts immediately, the replacement waits for the machine's turn.
+Follow it with "provisionr rollout status".`,
 		Example: `  provisionr machine replace web-2 --reason "its disk is slow"
   provisionr machine replace web-2 --cancel`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if !cancel && !yes {
-				if err := ask(ctx, o.streams, fmt.Sprintf("replace machine %s, with what is on its disks?", args[0])); err != nil {
+				if err := ask(ctx, o.streams, fmt.Sprintf("replace machine %s and lose its data, except on kept disks?", args[0])); err != nil {
 					return err
 				}
 			}
@@ -96,9 +97,9 @@ Unlike delete machine, which acts at once, this waits like every change: provisi
 			return f.message(o.streams.Out, r, func() { fmt.Fprintln(o.streams.Out, clean(r.GetMessage())) })
 		}),
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the history")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "take it back, as long as it has not begun")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a replacement that has not started")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	f.register(cmd, "text", "json", "yaml")
 	return cmd
 }
@@ -108,11 +109,12 @@ func newRemove(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
-		Short: "Make a pool smaller by one machine",
-		Long: `Make a pool smaller by one machine, which goes as any machine of a pool that shrinks: it leaves its names, runs what the pool has
-for that, and is deleted. What is on its disks is lost, but for disks that are kept.
+		Short: "Shrink a pool by removing a specific machine",
+		Long: `Shrink a pool by removing a specific machine. The machine is taken out of shared DNS names, runs
+rollout.beforeLeaving, and is deleted. Its data is lost, except on kept disks.
 
-Unlike delete machine, no other takes its place. Without a name, provisionr scale takes machines that do not serve first.`,
+Unlike "delete machine", this creates no replacement. To let Provisionr choose the machine, use
+"provisionr scale".`,
 		Example:           `  provisionr machine remove web-2`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
@@ -136,7 +138,7 @@ Unlike delete machine, no other takes its place. Without a name, provisionr scal
 			return f.message(o.streams.Out, r, func() { fmt.Fprintln(o.streams.Out, clean(r.GetMessage())) })
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	f.register(cmd, "text", "json", "yaml")
 	return cmd
 }

@@ -28,14 +28,14 @@ type manifestFlags struct {
 }
 
 func (f *manifestFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "manifest, folder of *.yaml manifests, or - for the input (repeatable)")
-	cmd.Flags().StringArrayVar(&f.sshKeys, "ssh-key", nil, "public key file to give to every admin account that has no key in the manifest (repeatable)")
+	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "manifest file, directory of *.yaml files, or - for standard input (repeatable)")
+	cmd.Flags().StringArrayVar(&f.sshKeys, "ssh-key", nil, "public key file to add to every admin account that has no sshKeys (repeatable)")
 }
 
 // read reads, checks and completes the manifests.
 func (f *manifestFlags) read(s Streams) ([]*provisionrv1.Object, error) {
 	if len(f.files) == 0 {
-		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("name a file with -f, as -f examples/web.yaml")
+		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("pass a file with -f, for example -f examples/web.yaml")
 	}
 	var sources []spec.Source
 	for _, file := range f.files {
@@ -56,7 +56,7 @@ func readSources(s Streams, file string) ([]spec.Source, error) {
 	if file == "-" {
 		data, err := io.ReadAll(io.LimitReader(s.In, maxManifest))
 		if err != nil {
-			return nil, errs.New(errs.Invalid, "cannot read the manifest from the input: %w", err)
+			return nil, errs.New(errs.Invalid, "cannot read the manifest from standard input: %w", err)
 		}
 		return []spec.Source{{Name: "input", Data: data}}, nil
 	}
@@ -83,7 +83,7 @@ func readSources(s Streams, file string) ([]spec.Source, error) {
 			return nil, err
 		}
 		if ext == ".json" && !bytes.Contains(source.Data, []byte(spec.APIVersion)) {
-			continue // another program's
+			continue // not a manifest
 		}
 		sources = append(sources, source)
 	}
@@ -93,7 +93,8 @@ func readSources(s Streams, file string) ([]spec.Source, error) {
 	return sources, nil
 }
 
-// passing says that a file is an editor's or a system's own, as .#web.yaml of Emacs, ~$web.yaml of Office or ._web.yaml of macOS.
+// passing reports whether name is an editor or system scratch file, such as .#web.yaml (Emacs), ~$web.yaml (Office) or
+// ._web.yaml (macOS).
 func passing(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.HasPrefix(name, "~$") || strings.HasPrefix(name, "#")
 }
@@ -121,7 +122,7 @@ func (f *manifestFlags) addKeys(objects []*provisionrv1.Object) error {
 		}
 		line := strings.TrimSpace(string(data))
 		if _, _, _, rest, err := ssh.ParseAuthorizedKey([]byte(line)); err != nil || len(rest) > 0 {
-			return errs.New(errs.Invalid, "cannot use %s as an ssh key: it is not one public key", file).WithHint("name the .pub file")
+			return errs.New(errs.Invalid, "cannot use %s as an ssh key: it is not one public key", file).WithHint("pass the .pub file")
 		}
 		keys = append(keys, line)
 	}
@@ -137,7 +138,7 @@ func (f *manifestFlags) addKeys(objects []*provisionrv1.Object) error {
 		}
 	}
 	if !used {
-		return errs.New(errs.Invalid, "cannot use --ssh-key: no account with admin: true and without sshKeys is in the manifest")
+		return errs.New(errs.Invalid, "cannot use --ssh-key: no account in the manifest has admin: true and no sshKeys")
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ func (f *output) register(cmd *cobra.Command, formats ...string) {
 	if len(formats) == 0 {
 		formats = []string{"table", "wide", "json", "yaml", "name"}
 	}
-	cmd.Flags().StringVarP(&f.format, "output", "o", formats[0], "how to print: "+strings.Join(formats, ", "))
-	// The error is that the flag does not exist; it was made the line before.
+	cmd.Flags().StringVarP(&f.format, "output", "o", formats[0], "output format: "+strings.Join(formats, ", "))
+	// This fails only for an unknown flag, and the flag was just defined.
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
 	check := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {

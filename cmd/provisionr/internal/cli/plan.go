@@ -27,8 +27,15 @@ func newPlan(o *options) *cobra.Command {
 	var f planFlags
 	cmd := &cobra.Command{
 		Use:   "plan -f FILE | plan --machines [-f FILE] [POOL]",
-		Short: "Say what applying a manifest would change",
-		Long:  "Say what applying a manifest would change, and change nothing.\n\nThe exit code is 0 if nothing would change, 2 if something would, and 1 for an error or where a provider\ncannot do what the manifest says.\n\nWith --machines the connected machines are asked: each compares itself with what it would be with the manifest or,\nwithout one, with what it should be now, and says what it would change. A machine that cannot be asked counts as a change.",
+		Short: "Show what applying a manifest would change",
+		Long: `Show what applying a manifest would change, without changing anything.
+
+The exit code is 0 if nothing would change, 2 if something would, and 1 on an error, including a
+change that a provider rejects.
+
+With --machines, each connected machine reports the files, packages and other resources it would
+change. Without a manifest, machines report how they differ from their current desired state. An
+unreachable machine counts as a change.`,
 		Example: `  provisionr plan -f examples/web.yaml
   provisionr plan --machines -f examples/web.yaml
   provisionr plan --machines web`,
@@ -37,7 +44,7 @@ func newPlan(o *options) *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && !f.machines {
-			return errs.New(errs.Invalid, "cannot plan %q: a pool is named with --machines only", args[0]).WithHint("name a manifest with -f")
+			return errs.New(errs.Invalid, "cannot plan %q: a pool name requires --machines", args[0]).WithHint("pass a manifest with -f")
 		}
 		var objects []*provisionrv1.Object
 		if !f.machines || len(f.manifest.files) > 0 {
@@ -54,8 +61,8 @@ func newPlan(o *options) *cobra.Command {
 		})(cmd, args)
 	}
 	f.manifest.register(cmd)
-	cmd.Flags().BoolVar(&f.machines, "machines", false, "have the machines say what they would change")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "with --machines: how long each machine may take")
+	cmd.Flags().BoolVar(&f.machines, "machines", false, "show what would change on each machine")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "with --machines: how long to wait for each machine")
 	f.output.register(cmd, "text", "json", "yaml")
 	return cmd
 }
@@ -77,8 +84,8 @@ func runPlan(ctx context.Context, c *client, s Streams, f planFlags, objects []*
 	return nil
 }
 
-// planned has the servers plan the objects. Servers of before [provisionrv1.PoolSpec].keep_size take a size that is not given for
-// 0: that would delete all machines of a pool.
+// planned requests a plan. It fails if the servers predate PoolSpec.keep_size, because they would read an omitted size as 0 and
+// delete all of the pool's machines.
 func planned(ctx context.Context, c *client, objects []*provisionrv1.Object) (*provisionrv1.PlanResponse, error) {
 	response, err := c.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
 	if err != nil {
@@ -107,10 +114,10 @@ func refused(changes []*provisionrv1.Change) int {
 
 func notToBe(n int) error {
 	return errs.New(errs.Invalid, "cannot apply this manifest: a provider refuses %s", counted(n, "change")).
-		WithHint("the lines that begin with error say why; nothing was changed")
+		WithHint("see the error lines above; nothing was changed")
 }
 
-// changing counts the changes that are some.
+// changing counts the changes whose action is not "none".
 func changing(changes []*provisionrv1.Change) int {
 	n := 0
 	for _, c := range changes {
@@ -124,7 +131,7 @@ func changing(changes []*provisionrv1.Change) int {
 // maxFields bounds the fields shown of one change: a new pool with a thousand packages is not read line by line.
 const maxFields = 60
 
-// writeLosses says what the changes take away, before all else.
+// writeLosses prints what the changes remove or expose.
 func writeLosses(w io.Writer, changes []*provisionrv1.Change) {
 	on := colours(w)
 	for _, c := range changes {

@@ -27,8 +27,8 @@ func runPlanMachines(ctx context.Context, c *client, s Streams, f planFlags, obj
 	changing, silent, unchecked := countPlans(response.Machines)
 	switch {
 	case unchecked > 0:
-		return errs.New(errs.Unavailable, "cannot say all that would change: %s could not be checked", counted(unchecked, "resource")).
-			WithHint("the lines that begin with error say why")
+		return errs.New(errs.Unavailable, "the plan is incomplete: %s could not be checked", counted(unchecked, "resource")).
+			WithHint("see the error lines above")
 	case changing > 0 || silent > 0:
 		return exitChanges
 	}
@@ -80,7 +80,7 @@ func writeMachinePlans(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	fmt.Fprintf(w, "machines: %d would change, %d as they are, %d not compared\n", changing, len(machines)-changing-silent, silent)
 }
 
-// writeDiff writes a difference line by line: what a machine has in its files is nothing to trust a terminal with.
+// writeDiff prints a diff with control characters removed, because file contents from machines are untrusted.
 func writeDiff(w io.Writer, diff string, on bool) {
 	if diff == "" {
 		return

@@ -19,7 +19,7 @@ import (
 type scene struct {
 	pools    []*provisionrv1.Pool
 	machines []*provisionrv1.Machine
-	// rollouts are none where the servers do not know of them.
+	// rollouts is empty if the servers are too old to report them.
 	rollouts []*provisionrv1.RolloutStatus
 }
 
@@ -31,8 +31,8 @@ type watching struct {
 	display display
 }
 
-// untilReady waits until all of the pools are ready with their present generation on all machines and, if exact, have no machine
-// too many. It ends with an error as soon as a change goes no further.
+// untilReady waits until every pool is ready and its current generation is proven. With exact, it also waits for surplus
+// machines to be removed. It fails as soon as a rollout halts.
 func untilReady(ctx context.Context, c *client, s Streams, f waitFlags, pools []string, exact bool) error {
 	w := newWatching(c, s, pools)
 	stalled := map[string]*stalling{}
@@ -86,7 +86,7 @@ func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (boo
 			w.display.finish(now)
 			return w.gaveUp(ctx, f, now)
 		case errs.Is(errs.FromRPC(err), errs.Timeout):
-			// A server noticed the deadline first, or took too long: the next turn sees which.
+			// Either our deadline passed or the server was slow. The next iteration finds out which.
 			w.rest(bounded, time.Second)
 			continue
 		case errs.Is(errs.FromRPC(err), errs.Unavailable):
@@ -112,13 +112,13 @@ func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (boo
 	}
 }
 
-// shortest is the least time between two looks, so that a busy cluster does not make the table flicker.
+// shortest is the minimum time between polls, so that the table does not flicker on a busy cluster.
 const shortest = 100 * time.Millisecond
 
 // rest waits for a time, or less if ctx ends, which the caller sees by itself.
 func (w *watching) rest(ctx context.Context, d time.Duration) { _ = pause(ctx, d) }
 
-// look waits for a change after index, or for a moment, and returns how things are.
+// look long-polls for a change after index and returns the current scene.
 func (w *watching) look(ctx context.Context, index uint64) (scene, uint64, error) {
 	machines, err := w.client.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
 		Index: index, Wait: durationpb.New(w.display.patience()),
@@ -153,7 +153,7 @@ func (w *watching) look(ctx context.Context, index uint64) (scene, uint64, error
 func (w *watching) gaveUp(ctx context.Context, f waitFlags, now scene) error {
 	names := strings.Join(w.pools, ", ")
 	if errors.Is(ctx.Err(), context.Canceled) {
-		fmt.Fprintf(w.streams.Err, "stopped watching %s: the servers go on with it\nhint: `provisionr rollout status` shows how far they are, `provisionr rollout pause %s` has them wait\n", names, w.pools[0])
+		fmt.Fprintf(w.streams.Err, "stopped watching %s: the change continues in the background\nhint: follow it with `provisionr rollout status`, or pause it with `provisionr rollout pause %s`\n", names, w.pools[0])
 		return exitInterrupted
 	}
 	for _, r := range now.rollouts {
@@ -161,8 +161,8 @@ func (w *watching) gaveUp(ctx context.Context, f waitFlags, now scene) error {
 			return ended(r, fmt.Sprintf("waiting for %s took longer than %s: pool %s is %s: %s", names, f.timeout, r.GetPool(), r.GetState(), r.GetReason()))
 		}
 	}
-	return errs.New(errs.Timeout, "waiting for %s took longer than %s: the servers go on with it", names, f.timeout).
-		WithHint("`provisionr rollout status %s` says what is missing", w.pools[0])
+	return errs.New(errs.Timeout, "waiting for %s took longer than %s: the change continues in the background", names, f.timeout).
+		WithHint("`provisionr rollout status %s` shows what it is waiting for", w.pools[0])
 }
 
 // pause waits for a time or for the end of ctx.

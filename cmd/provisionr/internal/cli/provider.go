@@ -11,19 +11,20 @@ import (
 )
 
 func newProvider(o *options) *cobra.Command {
-	return group("provider", "Act on a provider", newProviderLost(o))
+	return group("provider", "Manage providers", newProviderLost(o))
 }
 
 func newProviderLost(o *options) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "lost NAME",
-		Short: "Give up the machines of a provider that cannot be reached for good",
-		Long: `Give up the machines of a provider that cannot be reached for good: its server is gone, or its credentials are.
+		Short: "Declare the machines of a permanently unreachable provider lost",
+		Long: `Declare a provider's machines lost when its server or its credentials are permanently gone. The
+command fails while the provider still responds.
 
-The records of its machines end without the provider's word, and what it kept of them counts as lost. Their pools make new ones:
-apply the Provider with another owner or mended credentials, or have the pools use another provider. Should the provider answer
-again, machines that it still has are deleted at once. While it answers the command is refused.`,
+The machines are marked as gone without the provider's confirmation, and their disks count as lost.
+To get replacements, give the Provider a new owner or working credentials, or move the pools to
+another provider. If the provider comes back, the lost machines are deleted immediately.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("providers")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -51,6 +52,6 @@ again, machines that it still has are deleted at once. While it answers the comm
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }

@@ -19,11 +19,12 @@ func newReach(o *options) *cobra.Command {
 	var from, port string
 	cmd := &cobra.Command{
 		Use:   "reach [POOL]",
-		Short: "Show who may reach whom on what",
-		Long: `Show who may reach the machines of a pool, or of all, on what ports, and which rule of their firewall decides.
+		Short: "Show which sources can reach which ports",
+		Long: `Show which sources can reach which ports of one pool or all pools, and which firewall rule allows
+it.
 
-Sources are pools, machines where rules tell those of a pool apart, network (other hosts of the pool's network), vpn, outside, and
-the addresses that rules name. With --port the answer is given for a port that is shut, too.`,
+A source is a pool, a single machine (if rules treat it separately), network (other hosts in the
+pool's network), vpn, outside, or an address from a rule. Closed ports are shown only with --port.`,
 		Example: `  provisionr reach db
   provisionr reach db --from web --port 5432
   provisionr reach --from outside -o json`,
@@ -38,7 +39,7 @@ the addresses that rules name. With --port the answer is given for a port that i
 				number, protocol, _ := strings.Cut(port, "/")
 				n, err := strconv.ParseUint(number, 10, 16)
 				if err != nil || n == 0 || protocol != "" && protocol != "tcp" && protocol != "udp" {
-					return errs.New(errs.Invalid, "cannot ask about port %q", port).WithHint("as 5432 or 53/udp")
+					return errs.New(errs.Invalid, "invalid port %q", port).WithHint("for example 5432 or 53/udp")
 				}
 				req.Port, req.Protocol = uint32(n), protocol
 			}
@@ -51,7 +52,7 @@ the addresses that rules name. With --port the answer is given for a port that i
 	}
 	list.register(cmd, "table", "json", "yaml")
 	cmd.Flags().StringVar(&from, "from", "", "source: a pool, a machine, network, vpn, outside, or an address")
-	cmd.Flags().StringVar(&port, "port", "", "port, as 5432 or 53/udp")
+	cmd.Flags().StringVar(&port, "port", "", "port, for example 5432 or 53/udp")
 	return cmd
 }
 

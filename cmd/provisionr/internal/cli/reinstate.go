@@ -12,11 +12,11 @@ import (
 	"github.com/provisionr/provisionr/internal/contexts"
 )
 
-// reinstatedTTL is how long the certificate of an administrator is good who lost the one before.
+// reinstatedTTL is the lifetime of the certificate that Reinstate issues.
 const reinstatedTTL = 90 * 24 * time.Hour
 
-// Reinstate makes a user an administrator, with a new certificate in a folder, by way of a context that may do so. It becomes the
-// current context of the command line.
+// Reinstate uses the credentials in by to make user an administrator, writes a new certificate to dir, and makes it the current
+// context.
 func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir string) (err error) {
 	c, err := dial(&by, contexts.Learned{})
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 )
 
 func newRollout(o *options) *cobra.Command {
-	c := group("rollout", "See how far a change is, and steer it",
+	c := group("rollout", "Inspect and control rollouts",
 		newRolloutStatus(o), newRolloutPause(o), newRolloutResume(o), newRolloutAbort(o), newRolloutUndo(o), newRolloutHistory(o))
-	c.Long = `See how far a change is, what it waits for, and steer it.
+	c.Long = `Inspect and control rollouts.
 
-A change reaches the machines of a pool in waves: the first machine tries it, and the others follow when it is proven. Whatever
-interrupts a machine that works is done in its turn, within spec.safety.maxUnavailable. A change with which a machine fails is
-halted: the others keep what they have.`
+A change reaches a pool in waves: by default one machine first, then the rest once it is proven.
+Healthy machines take turns for disruptive steps, within spec.safety.maxUnavailable. If the change
+fails on a machine, the rollout halts and the remaining machines stay unchanged.`
 	return c
 }
 
@@ -26,16 +26,16 @@ halted: the others keep what they have.`
 func poolOrAll(all bool, args []string) (string, error) {
 	switch {
 	case all && len(args) > 0:
-		return "", errs.New(errs.Invalid, "cannot take a pool and --all").WithHint("give one of them")
+		return "", errs.New(errs.Invalid, "cannot combine a pool name with --all").WithHint("use one or the other")
 	case all:
 		return "", nil
 	case len(args) == 0:
-		return "", errs.New(errs.Invalid, "cannot know which pool is meant: none is given").WithHint("name a pool, or give --all")
+		return "", errs.New(errs.Invalid, "no pool is given").WithHint("pass a pool name or --all")
 	}
 	return args[0], nil
 }
 
-// steering makes a command that steers the rollout of one pool, or of all where all is not nil.
+// steering builds a command that controls one pool's rollout. If all is not nil, the command also accepts --all.
 func (o *options) steering(use, short, long string, all *bool, steer func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error)) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
@@ -57,7 +57,7 @@ func (o *options) steering(use, short, long string, all *bool, steer func(ctx co
 	if all == nil {
 		cmd.Args = cobra.ExactArgs(1)
 	} else {
-		cmd.Flags().BoolVar(all, "all", false, "all pools at once")
+		cmd.Flags().BoolVar(all, "all", false, "apply to all pools")
 	}
 	f.register(cmd, "text", "json", "yaml")
 	return cmd
@@ -66,22 +66,22 @@ func (o *options) steering(use, short, long string, all *bool, steer func(ctx co
 func newRolloutPause(o *options) *cobra.Command {
 	var all bool
 	var reason string
-	cmd := o.steering("pause POOL | pause --all", "Keep machines that work from being interrupted",
-		`Keep machines that work from being interrupted, until rollout resume.
+	cmd := o.steering("pause POOL | pause --all", "Stop interrupting healthy machines",
+		`Stop interrupting healthy machines until "rollout resume".
 
-A machine that has its turn finishes it, and machines that fail are still mended. A pause of --all stands beside those of single
-pools: each ends by itself.`, &all,
+Turns in progress finish, and failed machines are still repaired. A pause with --all is independent
+of the pauses of individual pools: resume each separately.`, &all,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
 			return c.rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
 		})
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for those who ask what the pool waits for")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to show in rollout status")
 	return cmd
 }
 
 func newRolloutResume(o *options) *cobra.Command {
 	var all bool
-	return o.steering("resume POOL | resume --all", "Let a change go on",
-		`Let a change go on: end a pause, try a halted generation again, or say yes to one whose first machines are proven.`, &all,
+	return o.steering("resume POOL | resume --all", "Continue a paused, halted or waiting rollout",
+		`End a pause, retry a halted rollout, or approve a rollout that is waiting after its first wave.`, &all,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
 			return c.rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, RequestId: requestID()})
 		})
@@ -89,11 +89,13 @@ func newRolloutResume(o *options) *cobra.Command {
 
 func newRolloutAbort(o *options) *cobra.Command {
 	var reason string
-	cmd := o.steering("abort POOL", "Keep the machines that do not have a change yet as they are",
-		`Keep the machines that do not have a change yet as they are. Those that have it keep it: rollout undo takes it back.`, nil,
+	cmd := o.steering("abort POOL", "Halt a rollout",
+		`Halt a rollout. Machines that have not received the change stay as they are.
+
+Machines that already have the change keep it. Use "rollout undo" to revert them.`, nil,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
 			return c.rollouts.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
 		})
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the history")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	return cmd
 }

@@ -19,7 +19,7 @@ func newRolloutHistory(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:               "history POOL",
-		Short:             "List the generations of a pool: who changed what, when, and whether it was proven",
+		Short:             "List a pool's generations: who changed what, when, and whether it was proven",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -62,12 +62,12 @@ func newRolloutUndo(o *options) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "undo POOL",
-		Short: "Give a pool an earlier specification again",
-		Long: `Give a pool an earlier specification again, by default the last one that was proven on all machines. It becomes a new generation;
-the size stays what it is now.
+		Short: "Roll a pool back to an earlier spec",
+		Long: `Roll a pool back to an earlier spec, by default the last one that was proven on all machines. The
+rollback is a new generation and keeps the pool's current size.
 
-What changes is shown first, and confirmed at a terminal or by --yes. Manifests on disk stay as they are: the next apply of the one
-that was undone brings it back.`,
+The command shows the plan and asks for confirmation. It does not edit your manifest: revert that
+too, or the next apply brings the change back.`,
 		Example: `  provisionr rollout undo web
   provisionr rollout undo web --to 7`,
 		Args:              cobra.ExactArgs(1),
@@ -83,7 +83,7 @@ that was undone brings it back.`,
 				return notToBe(1)
 			}
 			if !yes {
-				if err := ask(ctx, o.streams, fmt.Sprintf("give pool %s the specification of generation %d again?", args[0], plan.GetTo())); err != nil {
+				if err := ask(ctx, o.streams, fmt.Sprintf("roll pool %s back to generation %d?", args[0], plan.GetTo())); err != nil {
 					return err
 				}
 			}
@@ -91,16 +91,16 @@ that was undone brings it back.`,
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(o.streams.Out, "pool %s has the specification of generation %d again, as generation %d\n", args[0], r.GetTo(), r.GetGeneration())
+			fmt.Fprintf(o.streams.Out, "pool %s is rolling back to the spec of generation %d, as generation %d\n", args[0], r.GetTo(), r.GetGeneration())
 			if noWait {
 				return nil
 			}
 			return untilReady(ctx, c, o.streams, bound, args, false)
 		}),
 	}
-	cmd.Flags().Uint64Var(&to, "to", 0, "the generation whose specification is wanted; rollout history lists them")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the machines have it")
+	cmd.Flags().Uint64Var(&to, "to", 0, "generation to roll back to (see rollout history)")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the rollback to finish")
 	bound.register(cmd)
 	return cmd
 }
@@ -110,9 +110,11 @@ func newDiff(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff POOL [FROM [TO]]",
 		Short: "Compare two generations of a pool",
-		Long: `Compare two generations of a pool, by default the present one with the one before it; with FROM alone, FROM with the present one.
+		Long: `Compare two generations of a pool. TO defaults to the current generation, and FROM to the one before
+it.
 
-provisionr rollout history POOL lists them. What a manifest on disk would change is said by provisionr plan.`,
+List generations with "provisionr rollout history POOL". To compare a manifest with the cluster, use
+"provisionr plan".`,
 		Args:              cobra.RangeArgs(1, 3),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 	}
@@ -121,7 +123,7 @@ provisionr rollout history POOL lists them. What a manifest on disk would change
 		for i, text := range args[1:] {
 			n, err := strconv.ParseUint(text, 10, 64)
 			if err != nil || n == 0 {
-				return errs.New(errs.Invalid, "cannot compare generation %q: it is no number from 1 on", text).
+				return errs.New(errs.Invalid, "cannot compare generation %q: it is not a positive number", text).
 					WithHint("`provisionr rollout history %s` lists the generations", args[0])
 			}
 			between[i] = n
@@ -140,7 +142,7 @@ provisionr rollout history POOL lists them. What a manifest on disk would change
 
 func writeDiffOf(w io.Writer, pool string, r *provisionrv1.DiffRevisionsResponse) {
 	if len(r.GetFields()) == 0 {
-		fmt.Fprintf(w, "pool %s: generations %d and %d ask for the same\n", pool, r.GetFrom(), r.GetTo())
+		fmt.Fprintf(w, "pool %s: generations %d and %d have the same spec\n", pool, r.GetFrom(), r.GetTo())
 		return
 	}
 	fmt.Fprintln(w, yellow.paint(fmt.Sprintf("~ pool %s: from generation %d to %d", pool, r.GetFrom(), r.GetTo()), colours(w)))

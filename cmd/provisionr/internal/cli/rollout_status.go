@@ -18,11 +18,11 @@ func newRolloutStatus(o *options) *cobra.Command {
 	var bound waitFlags
 	cmd := &cobra.Command{
 		Use:   "status [POOL]",
-		Short: "Say how far changes are, what they wait for, and what mends that",
-		Long: `Say how far the change of a pool is, what it waits for, what happens next by itself, and which command changes that. Without a
-pool, all are listed.
+		Short: "Show a rollout's progress and what is blocking it",
+		Long: `Show the progress of a pool's rollout, what it is waiting for, what happens next, and the commands
+you can use to intervene. Without a pool, list all rollouts.
 
-With --wait the machines are shown until the change is proven on all of them; the exit code is 1 if it is halted.`,
+With --wait, follow the rollout until it is proven on all machines. The exit code is 1 if it halts.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -77,7 +77,7 @@ func rolloutCell(state string) cell {
 	return cell{orDash(state), yellow}
 }
 
-// writeRollout tells one pool's: what is so and why, what happens next, and what a person can do.
+// writeRollout prints one pool's rollout status, its machines and the suggested commands.
 func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
 	on := colours(w)
 	state := rolloutCell(r.GetState())
@@ -98,7 +98,7 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
 	}
 	proven := fmt.Sprintf("on %d of %s", r.GetDone(), counted(int(r.GetSize()), "machine"))
 	if r.GetSettled() != r.GetGeneration() {
-		proven += fmt.Sprintf("; the others have generation %d until it is", r.GetSettled())
+		proven += fmt.Sprintf("; later waves stay on generation %d", r.GetSettled())
 	}
 	d.field("proven", proven)
 	if len(r.GetMachines()) > 0 {

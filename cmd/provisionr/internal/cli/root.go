@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 )
 
-// exit ends the program with a code; what there is to say has been said.
+// exit is an error that sets the exit code without printing a message.
 type exit int
 
 func (e exit) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
@@ -29,18 +29,18 @@ const (
 	exitInterrupted exit = 130
 )
 
-// New returns the root command with all client commands, and those of more.
+// New returns the root command with all client commands, plus the commands in more.
 func New(s Streams, more ...*cobra.Command) *cobra.Command {
 	o := &options{streams: s}
 	root := &cobra.Command{
 		Use:   "provisionr",
 		Short: "Keep pools of machines alike, and prove it",
-		Long: `Provisionr keeps pools of machines matching one set of assumptions - packages, files, users, time, firewall,
-services, forward and reverse DNS - and proves that they do.
+		Long: `Provisionr keeps pools of machines matching one set of assumptions (packages, files, users, time,
+firewall, services, forward and reverse DNS) and proves that they do.
 
-  provisionr dev                          start everything on this host
-  provisionr apply -f examples/web.yaml   make a pool, and watch it become ready
-  provisionr verify                       have every machine prove its assumptions`,
+  provisionr dev                          start a cluster on this host
+  provisionr apply -f examples/web.yaml   create a pool and wait until it is ready
+  provisionr verify                       check every assumption on every machine`,
 		Version:       version.Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -53,8 +53,8 @@ services, forward and reverse DNS - and proves that they do.
 		return errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see %s --help", cmd.CommandPath())
 	})
 	flags := root.PersistentFlags()
-	flags.StringVar(&o.context, "context", os.Getenv("PROVISIONR_CONTEXT"), "context to use (default: the current one; PROVISIONR_CONTEXT)")
-	flags.StringSliceVar(&o.servers, "server", nil, "HOST:PORT of servers, in place of the context's")
+	flags.StringVar(&o.context, "context", os.Getenv("PROVISIONR_CONTEXT"), "context to use (default: $PROVISIONR_CONTEXT or the current context)")
+	flags.StringSliceVar(&o.servers, "server", nil, "servers to use instead of the context's, as HOST:PORT")
 	root.AddGroup(&cobra.Group{ID: "main", Title: "Pools and machines:"}, &cobra.Group{ID: "cluster", Title: "Cluster and access:"})
 	for _, c := range []func(*options) *cobra.Command{
 		newPlan, newApply, newRollout, newWorkflow, newDiff, newGet, newDescribe, newDelete, newScale, newVerify, newReach, newEvents, newExec, newSSH, newConsole, newMachine, newProvider, newAgents, newAudit, newDNS, newValidate,
@@ -95,7 +95,7 @@ func Main(root *cobra.Command, s Streams, args []string) int {
 	return 0
 }
 
-// complain tells a person about an error.
+// complain prints an error and its hint.
 func complain(w io.Writer, err error) {
 	var problems spec.Problems
 	if errors.As(err, &problems) {

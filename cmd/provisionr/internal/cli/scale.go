@@ -19,9 +19,11 @@ func newScale(o *options) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "scale POOL SIZE",
-		Short: "Change the number of machines of a pool",
-		Long: `Change the number of machines of a pool. Machines that do not serve go first, then those with the highest numbers;
-provisionr machine remove names the one that is to go.`,
+		Short: "Resize a pool",
+		Long: `Resize a pool.
+
+When a pool shrinks, machines that are out of service are removed first, then those with the highest
+numbers. To choose the machine, use "provisionr machine remove".`,
 		Args: cobra.ExactArgs(2),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -51,7 +51,7 @@ func TestInterruptStopsOnlyTheWatching(t *testing.T) {
 	root := cli.New(cli.Streams{In: strings.NewReader(stuck), Out: out, Err: &talk})
 	root.SetArgs([]string{"apply", "--yes", "-f", "-"})
 	err := root.ExecuteContext(ctx)
-	if err == nil || err.Error() != "exit status 130" || !strings.Contains(talk.String(), "stopped watching stuck: the servers go on with it") {
+	if err == nil || err.Error() != "exit status 130" || !strings.Contains(talk.String(), "stopped watching stuck: the change continues in the background") {
 		t.Errorf("%v\n%s\n%s", err, out.buffer.String(), talk.String())
 	}
 	if f.pools["stuck"] == nil {

@@ -27,11 +27,12 @@ func newSecret(o *options) *cobra.Command {
 	)
 	set := &cobra.Command{
 		Use:   "set NAME [--from-file FILE | -]",
-		Short: "Create a secret or give it another value",
-		Long: `Create a secret, or give it another value, which the machines that use it get at once.
+		Short: "Create or update a secret",
+		Long: `Create or update a secret. The new value is sent immediately to the machines that use it.
 
-The value is read from a file, from standard input with -, or asked for at a terminal. It is kept encrypted, and is never
-shown again. Files refer to it by spec.files[].secret, templates by {{ secret "NAME" }}.`,
+The value comes from --from-file, from standard input with -, or from a prompt. It is stored
+encrypted and is never shown again. Use it in a manifest with spec.files[].secret, or in a template
+with {{ secret "NAME" }}.`,
 		Example: `  provisionr secret set db-password
   openssl rand -hex 32 | tr -d '\n' | provisionr secret set session-key -`,
 		Args:              cobra.RangeArgs(1, 2),
@@ -50,7 +51,7 @@ shown again. Files refer to it by spec.files[].secret, templates by {{ secret "N
 			return nil
 		})(cmd, args)
 	}
-	set.Flags().StringVar(&file, "from-file", "", "file that holds the value, every byte of it")
+	set.Flags().StringVar(&file, "from-file", "", "read the value from this file, including any trailing newline")
 	all := &cobra.Command{
 		Use:   "list",
 		Short: "List secrets, without their values",
@@ -80,8 +81,8 @@ shown again. Files refer to it by spec.files[].secret, templates by {{ secret "N
 func secretValue(s Streams, args []string, file string) (value []byte, err error) {
 	switch {
 	case len(args) > 1 && (args[1] != "-" || file != ""):
-		return nil, errs.New(errs.Invalid, "cannot take the value from the command line, where others see it").
-			WithHint("give --from-file FILE, or - to read standard input")
+		return nil, errs.New(errs.Invalid, "cannot take the value from the command line, where other users could see it").
+			WithHint("use --from-file FILE, or - to read standard input")
 	case file != "":
 		f, err := os.Open(file)
 		if err != nil {
@@ -94,10 +95,10 @@ func secretValue(s Streams, args []string, file string) (value []byte, err error
 	}
 	fd, ok := descriptor(s.In)
 	if !ok {
-		return nil, errs.New(errs.Invalid, "cannot ask for the value: the input is not a terminal").WithHint("give --from-file FILE, or - to read standard input")
+		return nil, errs.New(errs.Invalid, "cannot ask for the value: the input is not a terminal").WithHint("use --from-file FILE, or - to read standard input")
 	}
 	var typed [2][]byte
-	for i, prompt := range []string{"value of " + args[0] + ": ", "once more: "} {
+	for i, prompt := range []string{"value of " + args[0] + ": ", "repeat the value: "} {
 		fmt.Fprint(s.Err, prompt)
 		typed[i], err = term.ReadPassword(fd)
 		fmt.Fprintln(s.Err)

@@ -29,13 +29,15 @@ func newSSH(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ssh [USER@]MACHINE [-- COMMAND...]",
 		Short: "Log in to a machine with ssh",
-		Long: `Log in to a machine (by slot, FQDN or id) with the system's ssh.
+		Long: `Log in to a machine (by slot, FQDN or ID) with the system's ssh.
 
-A new key is made for each login, and certified by the cluster for a short time under your name and role: no key has to be on
-any machine or on yours. Host keys are known through the cluster's authority, or as the machine's agent has reported them, so
-that ssh never asks. The user is the account of your name in the machine's pool, else its first one that your role may use.
+Each login uses a new key with a short-lived certificate for your name and role, so there are no
+keys to distribute. Host keys are verified against the cluster's SSH authority or the keys that the
+agent reported.
 
-With -i your own key is used instead. It is the context's too where the cluster certifies none.`,
+The default account is the one with your name, or else the pool's first account that your role may
+use. Use -i to log in with your own key. If the cluster issues no certificate, the context's key is
+used.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			return runSSH(ctx, c, o.streams, f, args[0], remoteCommand(args))
@@ -45,7 +47,7 @@ With -i your own key is used instead. It is the context's too where the cluster 
 	cmd.Flags().StringVarP(&f.user, "login", "l", "", "user to log in as")
 	cmd.Flags().StringVarP(&f.identity, "identity", "i", "", "private key file")
 	cmd.Flags().BoolVar(&f.vpn, "vpn", false, "use the machine's address in its VPN")
-	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "how long the certificate is good for (default: the server's)")
+	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "certificate lifetime (default: 1h)")
 	cmd.AddCommand(newSSHConfig(o), newSSHSign(o))
 	return cmd
 }
@@ -65,7 +67,7 @@ func runSSH(ctx context.Context, c *client, s Streams, f sshFlags, name string, 
 	// The key is good for one login, and is on disk no longer than that.
 	dir, err := os.MkdirTemp("", "provisionr-ssh-")
 	if err != nil {
-		return errs.New(errs.Internal, "cannot make a folder for the key: %w", err)
+		return errs.New(errs.Internal, "cannot create a directory for the key: %w", err)
 	}
 	defer os.RemoveAll(dir)
 	args, err := hostArgs(ctx, c, dir, m)
@@ -113,9 +115,8 @@ func sshAddress(m *provisionrv1.Machine, name string, vpn bool) (string, error) 
 	return "", errs.New(errs.Conflict, "cannot log in to %s: it has no address yet", name).WithHint("it is %s", enumText(status.GetPhase()))
 }
 
-// hostArgs has ssh know the machine's host key: by the authorities of the cluster, and by what the agent has said of its host
-// keys. An agent that says nothing of its machine is of an older version and certifies no keys: they are remembered by the
-// machine's id then.
+// hostArgs returns ssh options that verify the host key against the cluster's authorities and the keys that the agent reported.
+// Older agents report no keys; theirs are remembered on first use, by machine ID.
 func hostArgs(ctx context.Context, c *client, dir string, m *provisionrv1.Machine) ([]string, error) {
 	lines, err := authorityLines(ctx, c)
 	if err != nil {
@@ -170,7 +171,7 @@ func accountOf(ctx context.Context, c *client, pool string, principals []string)
 		return other, nil
 	}
 	return "", errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool).
-		WithHint("declare one in spec.users, give -l USER, or use `provisionr exec`")
+		WithHint("declare one in spec.users, pass -l USER, or use `provisionr exec`")
 }
 
 // knownHosts returns the context's file of host keys, with its folder made.
@@ -191,7 +192,7 @@ func passOn(ctx context.Context, s Streams, program string, args []string) error
 	cmd := exec.Command(program, args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = s.In, s.Out, s.Err
 	if err := cmd.Start(); err != nil {
-		return errs.New(errs.NotFound, "cannot run %s: %w", program, err).WithHint("install it, as with `apt install openssh-client`")
+		return errs.New(errs.NotFound, "cannot run %s: %w", program, err).WithHint("install it, for example with `apt install openssh-client`")
 	}
 	// ssh gets Ctrl-C from the terminal itself and knows better what to do with it.
 	err := cmd.Wait()

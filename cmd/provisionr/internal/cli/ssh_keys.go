@@ -26,8 +26,8 @@ const (
 	certificateFile = "id_ed25519-cert.pub"
 )
 
-// certify makes a key in the folder and has it certified. It returns what the certificate is good for, or nil where the cluster
-// certifies no keys, or none of the caller's.
+// certify generates a key in dir and requests a certificate for it. It returns the certificate's principals, or nil if the
+// cluster issues no certificate to this caller.
 func certify(ctx context.Context, c *client, dir string, ttl time.Duration) ([]string, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -90,9 +90,11 @@ func authorityLines(ctx context.Context, c *client) ([]string, error) {
 func newSSHConfig(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "config",
-		Short: "Print lines for ~/.ssh, for logins without this program",
-		Long: `Print lines for ~/.ssh/known_hosts and ~/.ssh/config, with which plain ssh knows the machines' host keys and finds the
-certificate that ` + "`provisionr ssh sign`" + ` makes of your key. The names must resolve: ask the servers for the domain.`,
+		Short: "Print the configuration for using plain ssh",
+		Long: `Print lines for ~/.ssh/known_hosts and ~/.ssh/config, so that plain ssh trusts the machines' host
+keys and uses the certificate from "provisionr ssh sign".
+
+Your resolver must forward queries for the cluster's domain to the servers.`,
 		Args: cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
 			lines, err := authorityLines(ctx, c)
@@ -100,7 +102,7 @@ certificate that ` + "`provisionr ssh sign`" + ` makes of your key. The names mu
 				return err
 			}
 			if len(lines) == 0 {
-				return errs.New(errs.Unavailable, "the cluster has no authority for ssh yet").WithHint("it has one as soon as all servers have this version")
+				return errs.New(errs.Unavailable, "the cluster has no SSH authority yet").WithHint("it is created once all servers run this version")
 			}
 			found, err := c.access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
 			if err != nil {
@@ -119,13 +121,15 @@ func newSSHSign(o *options) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "sign FILE.pub",
-		Short: "Have your own public key certified, for logins without this program",
-		Long:  "Have a public key certified under your name and role. The certificate is written beside it, as FILE-cert.pub, where ssh and ssh-add find it.",
-		Args:  cobra.ExactArgs(1),
+		Short: "Get a certificate for your own key, for use with plain ssh",
+		Long: `Get a certificate for a public key, issued for your name and role.
+
+It is written next to the key as FILE-cert.pub, where ssh and ssh-add find it.`,
+		Args: cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			base, ok := strings.CutSuffix(args[0], ".pub")
 			if !ok {
-				return errs.New(errs.Invalid, "cannot certify %s: it is no file of a public key", args[0]).WithHint("give one that ends in .pub, as ~/.ssh/id_ed25519.pub")
+				return errs.New(errs.Invalid, "cannot certify %s: it is not a public key file", args[0]).WithHint("pass a .pub file, for example ~/.ssh/id_ed25519.pub")
 			}
 			key, err := os.ReadFile(args[0])
 			if err != nil {
@@ -143,6 +147,6 @@ func newSSHSign(o *options) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the certificate is good for (default: the server's)")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "certificate lifetime (default: 1h)")
 	return cmd
 }

@@ -34,7 +34,7 @@ func (t *table) add(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// lines lays the table out. Control characters of values are replaced, for they come from machines.
+// lines lays the table out. It replaces control characters, because values can come from untrusted machines.
 func (t *table) lines(colour bool) []string {
 	widths := make([]int, len(t.header))
 	if len(t.header) == 0 && len(t.rows) > 0 {

@@ -16,7 +16,7 @@ func protoValue(m proto.Message) protoreflect.Value {
 	return protoreflect.ValueOfMessage(m.ProtoReflect())
 }
 
-// requestID makes a repeated write harmless.
+// requestID returns a new idempotency key.
 func requestID() string { return "cli-" + strings.ToLower(rand.Text()) }
 
 // enumText writes an enum value as manifests do; unspecified is "-".
@@ -61,7 +61,7 @@ func machineMessage(m *provisionrv1.Machine) string {
 	return ownMessage(m)
 }
 
-// ownMessage is what a machine is at by itself.
+// ownMessage describes a machine's own activity, apart from any rollout.
 func ownMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	switch {

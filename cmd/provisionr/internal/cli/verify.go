@@ -29,20 +29,23 @@ func newVerify(o *options) *cobra.Command {
 	var f verifyFlags
 	cmd := &cobra.Command{
 		Use:   "verify [POOL...]",
-		Short: "Have every machine prove its assumptions",
-		Long: `Have every machine of the pools, of all pools by default, prove its assumptions anew, and show the results as a table
-of assumptions by machines.
+		Short: "Check every assumption on every machine",
+		Long: `Rerun all proofs on the machines of the given pools (default: all pools) and show the results as a
+table.
 
-The exit code is 1 if a proof failed or is missing. "ok" is proven; "n/a" cannot be proven on this machine, for the
-reason that is shown; "FAIL" is followed by what was expected, what was found, by whom, and what to do.`,
+  ok     proven
+  n/a    cannot be checked on this machine; the reason follows the table
+  FAIL   failed; the expected and actual values, the observer and a remedy follow the table
+
+The exit code is 1 if a proof fails or is missing.`,
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 	}
 	cmd.RunE = o.run(func(ctx context.Context, c *client, args []string) error {
 		return runVerify(ctx, c, o.streams, f, args)
 	})
 	f.output.register(cmd, "table", "json", "junit")
-	cmd.Flags().BoolVar(&f.cached, "cached", false, "show the newest known results instead of proving anew")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "how long machines may take")
+	cmd.Flags().BoolVar(&f.cached, "cached", false, "show the last reported results instead of rerunning the proofs")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the machines")
 	return cmd
 }
 
@@ -66,7 +69,7 @@ func runVerify(ctx context.Context, c *client, s Streams, f verifyFlags, pools [
 		}
 	}
 	if len(pools) == 0 {
-		return errs.New(errs.NotFound, "cannot verify: there is no pool").WithHint("make one with `provisionr apply -f examples/web.yaml`")
+		return errs.New(errs.NotFound, "cannot verify: there is no pool").WithHint("create one with `provisionr apply -f examples/web.yaml`")
 	}
 	var matrices []matrix
 	for _, pool := range pools {
@@ -116,7 +119,7 @@ func newMatrix(pool string, r *provisionrv1.ListProofsResponse) matrix {
 	return m
 }
 
-// outcome is the worst that any observer says; none is unspecified.
+// outcome returns the worst result of any observer, or unspecified if there is none.
 func (m matrix) outcome(machine, assumption string) provisionrv1.ProofState {
 	rank := func(p *provisionrv1.Proof) int {
 		return slices.Index([]provisionrv1.ProofState{

@@ -46,9 +46,11 @@ func newVPN(o *options) *cobra.Command {
 	var f peerFlags
 	add := &cobra.Command{
 		Use:   "add-peer NAME --vpn VPN",
-		Short: "Let a device into a VPN",
-		Long: `Let a device into a VPN: make its key here, apply the VpnPeer, and print its file for wg-quick(8) or for the WireGuard
-app. The private key goes nowhere else, and is never shown again.`,
+		Short: "Add a device to a VPN",
+		Long: `Add a device to a VPN: generate its key, create the VpnPeer, and print a configuration for
+wg-quick(8) or the WireGuard app.
+
+The private key is never sent to the servers and cannot be retrieved later.`,
 		Example: `  provisionr vpn add-peer laptop --vpn office --out laptop.conf && sudo wg-quick up ./laptop.conf
   provisionr vpn add-peer phone --vpn office --qr`,
 		Args: cobra.ExactArgs(1),
@@ -57,15 +59,16 @@ app. The private key goes nowhere else, and is never shown again.`,
 		}),
 	}
 	add.Flags().StringVar(&f.vpn, "vpn", "", "VPN to join")
-	add.Flags().StringSliceVar(&f.routes, "route", nil, "range behind the device, as 192.168.7.0/24")
+	add.Flags().StringSliceVar(&f.routes, "route", nil, "address range reachable through the device, for example 192.168.7.0/24")
 	add.Flags().StringVar(&f.out, "out", "", "file to write instead of standard output; it must not exist")
 	add.Flags().BoolVar(&f.qr, "qr", false, "draw a QR code for the WireGuard app")
 	config := &cobra.Command{
 		Use:   "config NAME",
-		Short: "Print the file of a device for wg-quick(8) as it should be now",
-		Long: `Print the file of a device for wg-quick(8) as it should be now, its private key left out.
+		Short: "Print a device's current wg-quick(8) configuration",
+		Long: `Print a device's current wg-quick(8) configuration.
 
-With --key the file is complete. A file as wg-quick has it gives its key too, so that it can be brought up to date.`,
+The private key is left blank unless you pass --key, which accepts a key file or the device's
+previous configuration.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("vpn-peers")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -84,7 +87,7 @@ With --key the file is complete. A file as wg-quick has it gives its key too, so
 	config.Flags().BoolVar(&f.qr, "qr", false, "draw a QR code for the WireGuard app")
 	remove := &cobra.Command{
 		Use:               "delete-peer NAME",
-		Short:             "Shut a device out of its VPN",
+		Short:             "Remove a device from its VPN",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("vpn-peers")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
@@ -95,13 +98,13 @@ With --key the file is complete. A file as wg-quick has it gives its key too, so
 			return nil
 		}),
 	}
-	return group("vpn", "Manage VPNs and the devices in them; VPNs are applied as manifests",
+	return group("vpn", "Manage VPN devices (create VPNs with apply)",
 		listed("list", "List VPNs", "vpns"), listed("peers", "List the devices in VPNs", "vpn-peers"), add, config, remove)
 }
 
 func addPeer(ctx context.Context, c *client, s Streams, f peerFlags, name string) error {
 	if f.vpn == "" {
-		return errs.New(errs.Invalid, "cannot add a peer to no vpn").WithHint("give --vpn; `provisionr vpn list` has them")
+		return errs.New(errs.Invalid, "cannot add a peer: --vpn is required").WithHint("`provisionr vpn list` shows the available VPNs")
 	}
 	peers, err := c.vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
 	if err != nil {
@@ -110,15 +113,15 @@ func addPeer(ctx context.Context, c *client, s Streams, f peerFlags, name string
 	for _, p := range peers.Peers {
 		if p.GetMetadata().GetName() == name {
 			return errs.New(errs.Exists, "vpn peer %s exists already, in vpn %s", name, p.GetSpec().GetVpn()).
-				WithHint("to give it another key: provisionr vpn delete-peer %s, then add it again", name)
+				WithHint("to change its key, run `provisionr vpn delete-peer %s` and add it again", name)
 		}
 	}
-	// The file is made before anything else is: a key that cannot be kept is of no use.
+	// Create the file first, so that no peer is registered with a key that cannot be saved.
 	out := s.Out
 	if f.out != "" {
 		file, err := os.OpenFile(f.out, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if errors.Is(err, fs.ErrExist) {
-			return errs.New(errs.Exists, "cannot write %s: it exists already", f.out).WithHint("it may hold a key: give another name, or move it away")
+			return errs.New(errs.Exists, "cannot write %s: it exists already", f.out).WithHint("it may contain a key: move it or choose another name")
 		}
 		if err != nil {
 			return errs.New(errs.Invalid, "cannot write the configuration: %w", err)
@@ -182,7 +185,7 @@ func savedKey(path string) (string, error) {
 		}
 	}
 	if raw, err := base64.StdEncoding.DecodeString(key); err != nil || len(raw) != 32 {
-		return "", errs.New(errs.Invalid, "%s holds no private key", path).WithHint("give what `wg genkey` prints, or a file of wg-quick(8)")
+		return "", errs.New(errs.Invalid, "%s holds no private key", path).WithHint("pass a key from `wg genkey` or a wg-quick(8) configuration")
 	}
 	return key, nil
 }
@@ -203,7 +206,7 @@ func drawQR(w io.Writer, text string) error {
 	code, err := qr.Encode(text, qr.L)
 	if err != nil {
 		return errs.New(errs.Exhausted, "the configuration of %d bytes is too large for a QR code", len(text)).
-			WithHint("a VPN with relays needs fewer peers on a device; or give the file to the device in another way")
+			WithHint("transfer the configuration as a file, or use relays so that the device needs fewer peers")
 	}
 	light := func(x, y int) bool { return y < code.Size+quiet && !code.Black(x, y) }
 	var b strings.Builder

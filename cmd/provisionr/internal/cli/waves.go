@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// reached says whether a pool's present generation is proven on all machines that it has. Machines that cannot be had yet hold up
-// nobody: the pool's own state says whether it has enough.
+// reached reports whether a pool's current generation is proven on all of its existing machines. Machines that cannot be
+// launched yet are ignored, because the pool's state already reflects whether it has enough.
 func reached(p *provisionrv1.Pool, now scene) bool {
 	generation := p.GetMetadata().GetGeneration()
 	r := now.rollout(p.GetMetadata().GetName())
@@ -41,19 +41,19 @@ func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
 	return nil
 }
 
-// failsFor is how long machines may fail with nothing else happening before a wait ends: what is passing passes.
+// failsFor is how long machines may fail without any progress before a wait gives up. It allows for transient failures.
 const failsFor = time.Minute
 
-// stalling watches for machines that fail while nothing gets better.
+// stalling detects rollouts in which machines fail and nothing progresses.
 type stalling struct {
 	what  string
 	since time.Time
 }
 
-// over says whether a pool's change can only go on by a person: it is halted, or machines fail and nothing else happens.
+// over returns an error if the rollout needs an operator: it is halted, or machines have been failing without progress.
 func (s *stalling) over(r *provisionrv1.RolloutStatus, now time.Time) error {
 	if r.GetState() == "halted" {
-		return ended(r, fmt.Sprintf("generation %d of pool %s goes no further: %s", r.GetGeneration(), r.GetPool(), r.GetReason()))
+		return ended(r, fmt.Sprintf("generation %d of pool %s is halted: %s", r.GetGeneration(), r.GetPool(), r.GetReason()))
 	}
 	var what, first string
 	for _, m := range r.GetMachines() {
@@ -69,10 +69,10 @@ func (s *stalling) over(r *provisionrv1.RolloutStatus, now time.Time) error {
 	if now.Sub(s.since) < failsFor {
 		return nil
 	}
-	return ended(r, fmt.Sprintf("pool %s does not become ready: %s; the servers go on trying", r.GetPool(), first))
+	return ended(r, fmt.Sprintf("pool %s is not becoming ready: %s; the servers keep retrying", r.GetPool(), first))
 }
 
-// ended is an error with the last words of machines that fail, and each command that helps.
+// ended builds an error from the failing machines' latest messages and the suggested commands.
 func ended(r *provisionrv1.RolloutStatus, why string) error {
 	for _, m := range r.GetMachines() {
 		if m.GetState() == "failing" && !strings.Contains(why, m.GetReason()) {
@@ -83,19 +83,19 @@ func ended(r *provisionrv1.RolloutStatus, why string) error {
 	for _, m := range r.GetRemedies() {
 		hints = append(hints, fmt.Sprintf("`%s` %s", m.GetCommand(), m.GetEffect()))
 	}
-	hints = append(hints, fmt.Sprintf("`provisionr rollout status %s` says more", r.GetPool()))
+	hints = append(hints, fmt.Sprintf("`provisionr rollout status %s` shows the details", r.GetPool()))
 	return errs.New(errs.Conflict, "%s", why).WithHint("%s", strings.Join(hints, "\nhint: "))
 }
 
-// waves tells the turns of machines as they begin and end, and what pools wait for.
+// waves reports when machines start and finish their turns, and what rollouts are waiting for.
 type waves struct {
-	// states are those of machines by id, turns when the turns began that have not ended, waits what pools wait for.
+	// states holds each machine's last state by ID, turns the start of each open turn, and waits what each pool is waiting for.
 	states map[string]string
 	turns  map[string]time.Time
 	waits  map[string]string
 }
 
-// news returns a line for each thing that is new.
+// news returns one line for each change since the previous call.
 func (w *waves) news(now scene) []string {
 	if w.states == nil {
 		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
@@ -123,7 +123,7 @@ func (w *waves) news(now scene) []string {
 		waits := waitsFor(r)
 		about := waits
 		if i := slices.IndexFunc(r.GetMachines(), func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" }); i >= 0 && waits != "" {
-			about = r.GetMachines()[i].GetMachine() // It may say something else each time that it tries.
+			about = r.GetMachines()[i].GetMachine() // Compare by machine, because its error may differ on each retry.
 		}
 		if waits != "" && about != w.waits[r.GetPool()] {
 			out = append(out, waits)
