@@ -1,7 +1,6 @@
-// Package contexts reads and writes the file that tells the command line where its cluster is and who it is there, so
-// that nothing has to be typed twice.
+// Package contexts reads and writes the CLI's configuration: for each cluster, its server addresses and the user's
+// credentials.
 //
-// The file is $PROVISIONR_CONFIG, else provisionr/config.yaml in $XDG_CONFIG_HOME or ~/.config. It is private to its
-// user (mode 0600), for it may hold a token. Relative paths in it are relative to its folder. It is always replaced as a
-// whole, so that a reader never sees half of it.
+// The file is $PROVISIONR_CONFIG, or else provisionr/config.yaml in $XDG_CONFIG_HOME or ~/.config. It has mode 0600 because
+// it may contain a token. Relative paths in it are resolved against its directory. Writes replace the file atomically.
 package contexts

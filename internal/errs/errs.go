@@ -1,7 +1,6 @@
-// Package errs is the one kinded error of Provisionr: it crosses RPC unchanged and carries a hint for the person
-// at the terminal.
+// Package errs defines Provisionr's error type. An error has a kind and an optional hint for the user, and both survive RPC.
 //
-// A kind says what a caller can do about the error; code decides on kinds with [Is] or [KindOf], never on messages.
+// The kind tells a caller how to react. Test it with [Is] or [KindOf]; never match on the message.
 package errs
 
 import (

@@ -1,11 +1,11 @@
-// Package firewall is what the firewall rules of a manifest mean.
+// Package firewall defines the meaning of a manifest's firewall rules.
 //
-// Words are parsed once, into [Source] and [Ports]. [Parse] makes rules of a pool's specification, and [Firewall.Policy] the
-// pool's effective rules, the product's own among them, of which the first that matches decides ([Policy.Decide]). Two things
-// are derived from that: the table of the machines themselves, which hold the rules exactly, and the group in front of them at
-// a cloud ([Policy.Cloud]), which can only allow. What the group lets in, the policy allows; where ranges and groups cannot say
-// it exactly the group lets in less, and says what. The one exception is the port of the deny proof: it reaches the machine
-// from its own pool, for there it is shown that the machine drops it.
+// [Parse] converts a pool's spec into rules with typed [Source] and [Ports] values. [Firewall.Policy] adds Provisionr's
+// built-in rules to form the effective policy, in which the first match wins ([Policy.Decide]).
 //
-// The package is pure: what words as pool:web stand for is asked of a [World].
+// The host firewall implements that policy exactly. A cloud firewall group ([Policy.Cloud]) has only allow rules, so where
+// it cannot express the policy it admits less, never more, and reports the difference. The one exception is the canary port:
+// the group admits it from the pool itself, so that peers can prove that the host firewall drops it.
+//
+// The package does no I/O. A [World] resolves references such as pool:web.
 package firewall

@@ -1,5 +1,4 @@
-// Package memnet is a network of one HTTP server, in memory: nothing but channels is between it and its clients, so that both
-// live in one bubble of testing/synctest.
+// Package memnet connects one HTTP server and its clients in memory, so that both can run inside a testing/synctest bubble.
 package memnet
 
 import (

@@ -1,6 +1,6 @@
-// Package ntp asks for the time and tells it, by the simple network time protocol (RFC 5905 section 14, RFC 4330).
+// Package ntp implements an SNTP client and responder (RFC 5905 section 14, RFC 4330), using only the standard library.
 //
-// It is for observing clocks, never for setting one, and depends on the standard library only. A query takes one sample;
-// its error is at most half the round trip. Packets are checked as RFC 5905 demands of a client: what answers must repeat
-// the transmit timestamp of the question, be synchronised and be no kiss-o'-death.
+// It measures clock offsets and never sets a clock. A query takes one sample, whose error is at most half the round-trip
+// time. As RFC 5905 requires, the client accepts only a response that echoes its transmit timestamp, comes from a
+// synchronised server and is not a kiss-o'-death packet.
 package ntp

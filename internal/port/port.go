@@ -1,4 +1,4 @@
-// Package port names the ports that the product itself listens on, each in this one place.
+// Package port defines the ports that Provisionr listens on.
 package port
 
 // Ports of servers, each unless configured otherwise.

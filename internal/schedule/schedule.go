@@ -1,4 +1,4 @@
-// Package schedule reads times that come again, as people write them in crontab(5).
+// Package schedule parses recurring schedules in crontab(5) syntax.
 package schedule
 
 import (

@@ -35,8 +35,8 @@ func check(docs []*document, options Options) Problems {
 	var all Problems
 	for _, d := range docs {
 		if d.object != nil {
-			annotated(d)
-			own(d)
+			checkAnnotations(d)
+			checkKindRules(d)
 		}
 	}
 	checkSet(docs, options)
@@ -46,8 +46,8 @@ func check(docs []*document, options Options) Problems {
 	return all
 }
 
-// own checks the rules of the object's kind that no annotation can express.
-func own(d *document) {
+// checkKindRules checks the rules of the object's kind that annotations cannot express.
+func checkKindRules(d *document) {
 	switch o := d.object.Kind.(type) {
 	case *provisionrv1.Object_Pool:
 		checkPool(d, o.Pool)

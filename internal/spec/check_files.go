@@ -64,7 +64,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 }
 
 func checkFiles(d *document, pool string, spec *provisionrv1.PoolSpec) {
-	data := tmpl.Sample(pool, "provisionr.internal", int(largest(spec)), spec.Variables)
+	data := tmpl.Sample(pool, "provisionr.internal", int(maxSize(spec)), spec.Variables)
 	for i, f := range spec.Files {
 		p := at("spec.files", i)
 		checkPath(d, join(p, "path"), f.Path, spec)
@@ -87,8 +87,8 @@ func checkFiles(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// ours are paths that other parts of a pool or the agent itself write, with what to use instead.
-func ours() map[string]string {
+// managedPaths maps the paths that Provisionr or the system manages to a hint about what to use instead.
+func managedPaths() map[string]string {
 	const account = "declare accounts in spec.users"
 	return map[string]string{
 		"/etc/hosts":              "machine names come from the cluster's DNS; put other names into a Zone",
@@ -126,7 +126,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 		d.complain(where, "write "+clean, "%s is not a clean path", show(file))
 		return
 	}
-	if instead, ok := ours()[file]; ok {
+	if instead, ok := managedPaths()[file]; ok {
 		d.complain(where, instead, "%s is managed by Provisionr or the system", file)
 		return
 	}
@@ -165,7 +165,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 // checkTemplate maps the position within the template to one in the manifest, where the text is known.
 func checkTemplate(d *document, p, text string, data tmpl.Data) {
 	err := tmpl.Check(text, data)
-	if err == nil || d.tainted(p) {
+	if err == nil || d.hasProblem(p) {
 		return
 	}
 	const hint = "see docs/templates.md"

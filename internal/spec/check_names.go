@@ -250,13 +250,13 @@ func (s *set) recordNames(docs []*document) {
 				}
 			}
 			s.claim(d, zone, owner, path, r.GetName())
-			s.fits(d, path, zone, r.GetName())
+			s.checkRecordLength(d, path, zone, r.GetName())
 		}
 	}
 }
 
-// fits checks the length of a pool's record where the set has its zone.
-func (s *set) fits(d *document, path, zone, name string) {
+// checkRecordLength checks the length of a pool's record where the set has its zone.
+func (s *set) checkRecordLength(d *document, path, zone, name string) {
 	if other := s.objects["Zone/"+zone]; other != nil && other != d {
 		if n := len(name) + 1 + len(other.object.GetZone().GetSpec().GetDomain()); n > maxFullName {
 			d.complain(path, "", "is too long: with the domain it has %d characters, but at most %d are allowed", n, maxFullName)

@@ -31,7 +31,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	if spec == nil {
 		return
 	}
-	if spec.MinSize != nil && spec.GetMinSize() > largest(spec) {
+	if spec.MinSize != nil && spec.GetMinSize() > maxSize(spec) {
 		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), spec.Size)
 	}
 	if spec.KeepSize && spec.Size > 0 {
@@ -80,8 +80,8 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 // maxPoolSize is the rule of PoolSpec.size.
 const maxPoolSize = 10000
 
-// largest is the most machines that a pool may have as its manifest says. One that leaves the size out says nothing of it.
-func largest(s *provisionrv1.PoolSpec) uint32 {
+// maxSize returns the largest size that the manifest allows. A manifest without a size imposes no limit of its own.
+func maxSize(s *provisionrv1.PoolSpec) uint32 {
 	if s.GetKeepSize() {
 		return maxPoolSize
 	}

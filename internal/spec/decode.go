@@ -33,7 +33,7 @@ type decoder struct {
 func decode(d *document, root *yaml.Node) {
 	dec := &decoder{document: d}
 	d.places[""] = place{key: where(root), value: where(root)}
-	root = dec.follow(root, "")
+	root = dec.resolveAlias(root, "")
 	if root == nil {
 		return
 	}
@@ -94,8 +94,8 @@ func (d *decoder) unknownKind(name string) {
 	d.complain("kind", hint, "unknown kind %s", show(name))
 }
 
-// follow resolves aliases and counts nodes. It returns nil, after a complaint, where a bound is passed.
-func (d *decoder) follow(node *yaml.Node, path string) *yaml.Node {
+// resolveAlias resolves YAML aliases and counts nodes. If a limit is exceeded, it records a problem and returns nil.
+func (d *decoder) resolveAlias(node *yaml.Node, path string) *yaml.Node {
 	if d.full {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (d *decoder) follow(node *yaml.Node, path string) *yaml.Node {
 
 // message fills m from a mapping.
 func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, depth int) {
-	if node = d.follow(node, path); node == nil || !d.shallow(depth, path) {
+	if node = d.resolveAlias(node, path); node == nil || !d.shallow(depth, path) {
 		return
 	}
 	if node.Kind != yaml.MappingNode {
@@ -136,7 +136,7 @@ func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, 
 		case OutputOnly(field):
 			d.complainAt(where(key), join(path, key.Value), "remove it: the server sets this field", "cannot be set")
 		default:
-			if other := sibling(m, field); other != "" {
+			if other := conflictingField(m, field); other != "" {
 				d.complainAt(where(key), join(path, key.Value), "remove one of them", "cannot be combined with %s", other)
 				continue
 			}
@@ -145,8 +145,8 @@ func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, 
 	}
 }
 
-// sibling returns the field that is set already of those that exclude each other with the field; "" if there is none.
-func sibling(m protoreflect.Message, field protoreflect.FieldDescriptor) string {
+// conflictingField returns the other field of the same oneof that is already set, or "".
+func conflictingField(m protoreflect.Message, field protoreflect.FieldDescriptor) string {
 	group := field.ContainingOneof()
 	if group == nil || group.IsSynthetic() {
 		return ""
@@ -199,7 +199,7 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 
 // field sets one field of m.
 func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
-	if node = d.follow(node, path); node == nil || !d.shallow(depth, path) {
+	if node = d.resolveAlias(node, path); node == nil || !d.shallow(depth, path) {
 		return
 	}
 	composite := f.IsList() || f.IsMap() || f.Message() != nil
@@ -228,7 +228,7 @@ func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.F
 	for i, item := range node.Content {
 		p := at(path, i)
 		d.places[p] = place{key: where(item), value: where(item), firstLine: item.Line}
-		if item = d.follow(item, p); item == nil {
+		if item = d.resolveAlias(item, p); item == nil {
 			return
 		}
 		v, ok := d.value(item, element, f, p, depth+1)
@@ -251,7 +251,7 @@ func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protorefle
 			continue
 		}
 		p := under(path, key.Value)
-		if value = d.follow(value, p); value == nil {
+		if value = d.resolveAlias(value, p); value == nil {
 			return
 		}
 		if v, ok := d.scalar(value, f.MapValue(), p); ok {

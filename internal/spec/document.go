@@ -36,7 +36,7 @@ func newDocument(file string) *document {
 
 // complain notes a problem at the value of the path, or at the key of the nearest parent that the text has.
 func (d *document) complain(path, hint, format string, args ...any) {
-	if d.tainted(path) {
+	if d.hasProblem(path) {
 		return
 	}
 	d.failed[path] = true
@@ -59,8 +59,8 @@ func (d *document) complainAt(at position, path, hint, format string, args ...an
 	d.problems = append(d.problems, p)
 }
 
-// tainted reports whether the path or one of its parents has a problem already.
-func (d *document) tainted(path string) bool {
+// hasProblem reports whether the path or one of its parents has a problem already.
+func (d *document) hasProblem(path string) bool {
 	for {
 		if d.failed[path] {
 			return true

@@ -96,7 +96,7 @@ func documents(s Source) ([]*document, Problems) {
 			return docs, nil
 		}
 		if err != nil {
-			return docs, Problems{syntax(s, err)}
+			return docs, Problems{syntaxProblem(s, err)}
 		}
 		if len(node.Content) == 0 || node.Content[0].ShortTag() == nullTag {
 			continue // an empty document, as after a final "---"
@@ -113,8 +113,8 @@ var (
 	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced$`)
 )
 
-// syntax turns an error of the YAML parser into a problem. The parser tells no column.
-func syntax(s Source, err error) Problem {
+// syntaxProblem converts a YAML parser error, which has no column, into a Problem.
+func syntaxProblem(s Source, err error) Problem {
 	p := Problem{File: s.Name, Line: 1, Column: 1, Message: err.Error()}
 	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
 		p.Message = m[2]

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// annotated checks the rules that the messages are annotated with.
-func annotated(d *document) {
+// checkAnnotations checks the protovalidate rules annotated on the messages.
+func checkAnnotations(d *document) {
 	message := Message(d.object)
 	err := protovalidate.Validate(message)
 	var violations *protovalidate.ValidationError

@@ -1,4 +1,4 @@
-// Package version says what build this is.
+// Package version holds the version of this build.
 package version
 
 // Version is set by the linker (see the Makefile).

@@ -79,7 +79,7 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 	}
 	address = address.Unmap()
 	n := snapshot.Network(network)
-	if !inside(n.GetSpec(), address) {
+	if !usableAddress(n.GetSpec(), address) {
 		return nil, errs.New(errs.Invalid, "cannot adopt %s: %s is not a usable address in network %s, %s", m.GetSpec().GetSlot(), address, network, n.GetSpec().GetCidr()).
 			WithHint("use the address at which other machines in the network reach it")
 	}

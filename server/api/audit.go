@@ -33,30 +33,30 @@ func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.Audi
 	}
 	p, err := s.Providers.Provider(req.Name)
 	if err != nil {
-		return nil, unlisted(req.Name, err)
+		return nil, incompleteListError(req.Name, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	var instances []provider.Instance
 	for i, err := range p.List(ctx) {
 		if err != nil {
-			return nil, unlisted(req.Name, err)
+			return nil, incompleteListError(req.Name, err)
 		}
 		instances = append(instances, i)
 	}
 	disks, err := provider.KeptDisks(ctx, p, "")
 	if err != nil {
-		return nil, unlisted(req.Name, err)
+		return nil, incompleteListError(req.Name, err)
 	}
 	// The records are read again: what was launched before the list ended is in them by now.
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	return &provisionrv1.AuditProviderResponse{Entries: append(ledger(snapshot, req.Name, instances), keptDisks(req.Name, disks)...), Version: snapshot.Version()}, nil
+	return &provisionrv1.AuditProviderResponse{Entries: append(auditEntries(snapshot, req.Name, instances), keptDisks(req.Name, disks)...), Version: snapshot.Version()}, nil
 }
 
-// unlisted is the error of an audit without a complete list: it would take what was not listed for missing.
-func unlisted(name string, err error) error {
+// incompleteListError is the error for an incomplete listing, from which an audit would wrongly report machines as missing.
+func incompleteListError(name string, err error) error {
 	kind := errs.Unavailable
 	if k := provider.KindOf(err); k == provider.Unauthorized || k == provider.Invalid {
 		kind = errs.Conflict
@@ -65,8 +65,8 @@ func unlisted(name string, err error) error {
 		WithHint("its machines may still be running; try again when the provider responds")
 }
 
-// ledger lines up what a provider has with the records: first the instances, as they were listed, then what has none.
-func ledger(snapshot *state.Snapshot, name string, instances []provider.Instance) []*provisionrv1.AuditEntry {
+// auditEntries pairs a provider's instances with the records: first the instances in listing order, then records without one.
+func auditEntries(snapshot *state.Snapshot, name string, instances []provider.Instance) []*provisionrv1.AuditEntry {
 	var entries []*provisionrv1.AuditEntry
 	listed := map[string]bool{}
 	for _, i := range instances {

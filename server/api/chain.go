@@ -34,7 +34,7 @@ func newChain(door *auth.Door, logger *slog.Logger) (*chain, error) {
 func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			resp, err = nil, c.defect(ctx, info.FullMethod, p)
+			resp, err = nil, c.panicError(ctx, info.FullMethod, p)
 		}
 	}()
 	resp, err = c.door.Unary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
@@ -49,7 +49,7 @@ func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 func (c *chain) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = c.defect(ss.Context(), info.FullMethod, p)
+			err = c.panicError(ss.Context(), info.FullMethod, p)
 		}
 	}()
 	err = c.door.Stream(srv, ss, info, func(srv any, ss grpc.ServerStream) error {
@@ -131,8 +131,8 @@ func (c *chain) kinded(ctx context.Context, method string, err error) error {
 	return errs.New(errs.Internal, "internal error").WithHint("the server's log has the cause")
 }
 
-// defect turns a panic of one call into its error, so that one defect does not take the server with it.
-func (c *chain) defect(ctx context.Context, method string, p any) error {
+// panicError converts a panic in one call into an error, so that the server keeps running.
+func (c *chain) panicError(ctx context.Context, method string, p any) error {
 	c.logger.LogAttrs(ctx, slog.LevelError, "call panicked", slog.String("method", method),
 		slog.Any("panic", p), slog.String("stack", string(debug.Stack())))
 	return errs.New(errs.Internal, "internal error").WithHint("the server's log has the cause")

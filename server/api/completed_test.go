@@ -28,7 +28,7 @@ func TestPlanAfterCompletion(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
-	claimed := stripped([]*provisionrv1.Object{object(full)})[0].GetNetwork()
+	claimed := withoutOutputFields([]*provisionrv1.Object{object(full)})[0].GetNetwork()
 	if claimed.GetWritten() != nil {
 		t.Error("a request may say what was written before")
 	}

@@ -67,7 +67,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		deleted++
 	}
 	c.Losses = append(c.Losses, lost.lines("machines")...)
-	if n := passing(after, have); n > 0 {
+	if n := countUnkeptDisks(after, have); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("keep applies only to new machines: the disks of %d existing machines are still deleted with them, so copy their data before they are replaced", n))
 	}
 	if deleted > 0 {
@@ -84,7 +84,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			c.Warnings = append(c.Warnings, fmt.Sprintf("%s contains {{ }}, which is written literally: use template instead of content to render it", f.GetPath()))
 		}
 	}
-	for _, slot := range strangers(future, after) {
+	for _, slot := range unknownMachines(future, after) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("firewall rules refer to machine:%s, which does not exist: that entry matches nothing until it does", slot))
 	}
 	for _, secret := range state.SecretsOf(after) {
@@ -92,7 +92,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: files that use it fail until you run `provisionr secret set %s`", secret, secret))
 		}
 	}
-	if warning := outgrown(snapshot, after); warning != "" {
+	if warning := meshLimitWarning(snapshot, after); warning != "" {
 		c.Warnings = append(c.Warnings, warning)
 	}
 	if n := len(c.Machines); n > maxLines {
@@ -100,8 +100,8 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 	}
 }
 
-// strangers are the machines that the firewall of a pool names, and that no pool is to have.
-func strangers(future *state.Snapshot, pool *provisionrv1.Pool) (names []string) {
+// unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.
+func unknownMachines(future *state.Snapshot, pool *provisionrv1.Pool) (names []string) {
 	f, err := firewall.Parse(pool.GetSpec().GetFirewall())
 	if err != nil {
 		return nil // which is refused
@@ -116,8 +116,8 @@ func strangers(future *state.Snapshot, pool *provisionrv1.Pool) (names []string)
 	return names
 }
 
-// passing counts the machines with a disk that is to be kept and was made to go with its machine.
-func passing(pool *provisionrv1.Pool, have map[uint32]*provisionrv1.Machine) (n int) {
+// countUnkeptDisks counts the machines with a disk that is now marked keep but was created without it.
+func countUnkeptDisks(pool *provisionrv1.Pool, have map[uint32]*provisionrv1.Machine) (n int) {
 	for _, m := range have {
 		for i, made := range m.GetSpec().GetHardware().GetDisks() {
 			if wanted := pool.GetSpec().GetHardware().GetDisks(); i < len(wanted) && wanted[i].GetKeep() && !made.GetKeep() {

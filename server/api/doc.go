@@ -1,20 +1,19 @@
-// Package api is what people and programs call: gRPC, REST and the web console on one TLS port.
+// Package api serves gRPC, REST and the web console on one TLS port.
 //
-// One handler serves it all. gRPC calls go to a grpc.Server; REST calls are translated by grpc-gateway and then handed
-// to the same services within the process (see loopback.go), with the same interceptors around them: there is no second
-// way in. Authentication happens once, at the HTTP layer, for both (see package auth).
+// REST calls are translated by grpc-gateway and passed in-process (loopback.go) to the same services and interceptors as
+// gRPC calls. Both are authenticated once, at the HTTP layer, by package auth.
 //
 //	/PACKAGE.SERVICE/METHOD   gRPC
 //	/v1/...                   REST, described by /openapi.json
-//	/boot/...                 what booting machines fetch and say (its own handler)
-//	/healthz                  whether this server serves
+//	/boot/...                 downloads and progress reports of booting machines (a separate handler)
+//	/healthz                  this server's health
 //	/                         the web console
 //
-// Reads bring the local state up to the asked consistency first, then answer from one snapshot and say at which version.
-// Writes become commands for the log; nothing here changes the state by itself. Rows of the state are shared and never
-// changed, nor copied deeply.
+// A read waits until the local state has the requested consistency, then answers from one snapshot and reports its version.
+// A write proposes a command to the Raft log; this package never changes the state directly. State rows are shared and must
+// not be modified.
 //
-// Bounds: requests are at most [MaxRequest] bytes; a watch holds no queue, for it compares snapshots, so that a slow
-// reader skips states instead of filling memory; there are at most [MaxWatches] of them, and an exec or verify works on
-// at most [FanOut] machines at a time.
+// A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. A watch compares snapshots instead of
+// queueing changes, so a slow client skips intermediate states and uses no extra memory. Exec and verify contact at most
+// [FanOut] machines at a time.
 package api

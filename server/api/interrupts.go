@@ -28,7 +28,7 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 			continue
 		}
 		before, pool := snapshot.Pool(c.Name), after.Pool(c.Name)
-		if alike(before.GetSpec(), pool.GetSpec()) {
+		if equalExceptSize(before.GetSpec(), pool.GetSpec()) {
 			continue
 		}
 		e := &estimate{pool: pool, machines: map[string][]string{}}

@@ -38,12 +38,12 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 	switch {
 	case object.GetPool() != nil:
 		was, is := before.GetPool(), object.GetPool()
-		return slices.Concat(poolNames(snapshot, after, was), accounts(was.GetSpec(), is.GetSpec()),
-			openings(was.GetSpec(), is.GetSpec()), belongings(was.GetSpec(), is.GetSpec()))
+		return slices.Concat(poolNames(snapshot, after, was), accountLosses(was.GetSpec(), is.GetSpec()),
+			firewallLosses(was.GetSpec(), is.GetSpec()), resourceLosses(was.GetSpec(), is.GetSpec()))
 	case object.GetZone() != nil:
 		return zoneNames(snapshot, after, before.GetZone(), object.GetZone())
 	case object.GetUser() != nil:
-		return caller(before.GetUser(), object.GetUser())
+		return userLosses(before.GetUser(), object.GetUser())
 	case object.GetVpn() != nil:
 		var lost listing
 		for _, route := range missing(before.GetVpn().GetSpec().GetRoutes(), object.GetVpn().GetSpec().GetRoutes(), itself) {
@@ -104,8 +104,8 @@ func (l *listing) name(snapshot, after *state.Snapshot, n state.NameOwner) {
 	}
 }
 
-// accounts says who loses access to the machines of a pool.
-func accounts(was, is *provisionrv1.PoolSpec) []string {
+// accountLosses lists the accounts that lose access to a pool's machines.
+func accountLosses(was, is *provisionrv1.PoolSpec) []string {
 	var lost listing
 	listed := map[string]*provisionrv1.UserAccount{}
 	for _, u := range is.GetUsers() {
@@ -131,8 +131,8 @@ func accounts(was, is *provisionrv1.PoolSpec) []string {
 	return lost.lines("accounts")
 }
 
-// openings says what is open that was not, and whom the firewall shuts out.
-func openings(was, is *provisionrv1.PoolSpec) []string {
+// firewallLosses lists what a firewall change exposes and the rules it removes.
+func firewallLosses(was, is *provisionrv1.PoolSpec) []string {
 	var lost listing
 	before, now := was.GetFirewall(), is.GetFirewall()
 	if now.GetDisabled() {
@@ -153,8 +153,8 @@ func openings(was, is *provisionrv1.PoolSpec) []string {
 	return lost.lines("firewall rules")
 }
 
-// belongings says what machines lose of what a pool no longer lists.
-func belongings(was, is *provisionrv1.PoolSpec) []string {
+// resourceLosses lists what machines lose because the pool no longer declares it.
+func resourceLosses(was, is *provisionrv1.PoolSpec) []string {
 	var lost listing
 	if vpn := was.GetVpn().GetName(); vpn != "" && vpn != is.GetVpn().GetName() {
 		lost.add("the machines leave vpn %s and lose their addresses in it", vpn)
@@ -189,8 +189,8 @@ func belongings(was, is *provisionrv1.PoolSpec) []string {
 	return lost.lines("things")
 }
 
-// caller says what a user of the API loses, and whether one who was shut out may call again.
-func caller(was, is *provisionrv1.User) []string {
+// userLosses lists the access that an API user loses or regains.
+func userLosses(was, is *provisionrv1.User) []string {
 	name, before, now := is.GetMetadata().GetName(), was.GetSpec(), is.GetSpec()
 	switch {
 	case now.GetDisabled() && !before.GetDisabled():

@@ -80,7 +80,7 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 
 // applyObjects is the command that applies what a manifest holds.
 func applyObjects(objects []*provisionrv1.Object) *raftlogv1.ApplyObjects {
-	cmd := &raftlogv1.ApplyObjects{Objects: stripped(objects)}
+	cmd := &raftlogv1.ApplyObjects{Objects: withoutOutputFields(objects)}
 	for range objects {
 		cmd.Uids = append(cmd.Uids, newID())
 	}
@@ -101,8 +101,8 @@ func mayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error
 	return nil
 }
 
-// stripped returns the objects without what is output only, but for the version, which is a precondition.
-func stripped(objects []*provisionrv1.Object) []*provisionrv1.Object {
+// withoutOutputFields returns the objects without their output-only fields. The version stays, as a precondition.
+func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	out := make([]*provisionrv1.Object, len(objects))
 	for i, o := range objects {
 		o = proto.CloneOf(o)

@@ -122,13 +122,13 @@ func (q *inquiry) say(format string, args ...any) {
 
 func (q *inquiry) run(ctx context.Context) {
 	if q.alone != nil {
-		q.look(ctx)
+		q.resolveNetwork(ctx)
 		return
 	}
 	name := state.ProviderName(q.pool)
 	p, err := q.provider(name)
 	if err != nil {
-		q.decide(name, "images, types and quota", err)
+		q.recordProviderError(name, "images, types and quota", err)
 		return
 	}
 	network := q.network()
@@ -141,7 +141,7 @@ func (q *inquiry) run(ctx context.Context) {
 		// Clouds only look, and complete what the manifest leaves to them.
 		network, err = completed(ctx, p, network)
 		if err != nil {
-			q.decide(name, "network "+network.GetMetadata().GetName(), err)
+			q.recordProviderError(name, "network "+network.GetMetadata().GetName(), err)
 			return
 		}
 		q.completed = network
@@ -209,7 +209,7 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 		Placement: s.GetPlacement(), Spot: s.GetSpot(), Network: network, Count: s.GetSize(),
 	})
 	if err != nil {
-		q.decide(name, "image, type and quota", err)
+		q.recordProviderError(name, "image, type and quota", err)
 		return
 	}
 	q.change.Warnings = append(q.change.Warnings, offer.GetWarnings()...)
@@ -231,7 +231,7 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 	wanted := q.base.Firewall(q.snapshot, q.pool, network)
 	lines, err := groups.PlanFirewall(ctx, wanted)
 	if err != nil {
-		q.decide(name, "firewall group", err)
+		q.recordProviderError(name, "firewall group", err)
 		return
 	}
 	for _, line := range lines {
@@ -245,8 +245,8 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 	}
 }
 
-// decide turns an error of a provider into one of the plan where it is sure, else into a warning.
-func (q *inquiry) decide(name, what string, err error) {
+// recordProviderError records a definite rejection as a plan error, and any other failure as a warning.
+func (q *inquiry) recordProviderError(name, what string, err error) {
 	switch kind := provider.KindOf(err); {
 	case errs.Is(err, errs.Unsupported):
 		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
@@ -317,8 +317,8 @@ func named(name, id string) string {
 	return name + " (" + id + ")"
 }
 
-// inside reports whether an address is a machine's in a network: within the range, and neither its gateway nor an end.
-func inside(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
+// usableAddress reports whether a machine can use the address: it is in range, and neither the gateway nor either end.
+func usableAddress(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
 	cidr, err := netip.ParsePrefix(n.GetCidr())
 	if err != nil || !cidr.Contains(a) || a == cidr.Masked().Addr() || a.String() == n.GetGateway() {
 		return false

@@ -24,8 +24,8 @@ func (b *base) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*p
 	return asked
 }
 
-// look has a cloud find a network, and complete it.
-func (q *inquiry) look(ctx context.Context) {
+// resolveNetwork looks a network up at its provider and fills in its missing values.
+func (q *inquiry) resolveNetwork(ctx context.Context) {
 	name := q.alone.GetSpec().GetProvider()
 	if !spec.Cloud(q.kind(name)) {
 		return
@@ -35,7 +35,7 @@ func (q *inquiry) look(ctx context.Context) {
 		q.completed, err = completed(ctx, p, q.alone)
 	}
 	if err != nil {
-		q.decide(name, "network "+q.alone.GetMetadata().GetName(), err)
+		q.recordProviderError(name, "network "+q.alone.GetMetadata().GetName(), err)
 	}
 }
 

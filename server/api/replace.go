@@ -17,13 +17,13 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	}
 	slot, asked, reason := m.GetSpec().GetSlot(), m.GetStatus().GetReplace(), ""
 	if !req.Cancel {
-		reason = because(ctx, req.Reason)
+		reason = recordedReason(ctx, req.Reason)
 	}
 	switch {
 	case req.Cancel && asked == "":
-		return already(s.State.Read(), "there is nothing to cancel: no replacement of %s was requested", slot)
+		return noChangeResponse(s.State.Read(), "there is nothing to cancel: no replacement of %s was requested", slot)
 	case !req.Cancel && asked != "":
-		return already(s.State.Read(), "%s is already scheduled for replacement: %s", slot, asked)
+		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, asked)
 	}
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{
 		ReplaceMachine: &raftlogv1.ReplaceMachine{Id: m.GetMetadata().GetName(), Reason: reason},

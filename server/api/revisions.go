@@ -47,7 +47,7 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 			info.Changes = kinds(fieldsBetween(all[i-1], r))
 		}
 		for _, earlier := range slices.Backward(all[:i]) {
-			if alike(earlier.GetSpec(), r.GetSpec()) {
+			if equalExceptSize(earlier.GetSpec(), r.GetSpec()) {
 				info.As = earlier.GetGeneration()
 				break
 			}
@@ -58,8 +58,10 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 	return resp, nil
 }
 
-// alike says whether two specifications differ in nothing but the size.
-func alike(a, b *provisionrv1.PoolSpec) bool { return proto.Equal(onlySize(a, 0), onlySize(b, 0)) }
+// equalExceptSize reports whether two specs differ only in size.
+func equalExceptSize(a, b *provisionrv1.PoolSpec) bool {
+	return proto.Equal(onlySize(a, 0), onlySize(b, 0))
+}
 
 func fieldsBetween(from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
 	as := func(r *provisionrv1.Revision) *provisionrv1.Object {
@@ -170,7 +172,7 @@ func undone(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, er
 		if err != nil {
 			return nil, err
 		}
-		if alike(all[i].GetSpec(), present.GetSpec()) {
+		if equalExceptSize(all[i].GetSpec(), present.GetSpec()) {
 			return nil, nothingToUndo(pool, generation, all[i])
 		}
 		return all[i], nil
@@ -178,7 +180,7 @@ func undone(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, er
 	for _, r := range slices.Backward(all[:len(all)-1]) {
 		switch {
 		case !r.GetProven():
-		case !alike(r.GetSpec(), present.GetSpec()):
+		case !equalExceptSize(r.GetSpec(), present.GetSpec()):
 			return r, nil
 		case !present.GetProven():
 			return nil, nothingToUndo(pool, generation, r)

@@ -73,13 +73,13 @@ func (s *rolloutService) steer(ctx context.Context, requestID string, c *raftlog
 	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: fmt.Sprintf(format, args...), Version: version}, nil
 }
 
-// already answers that nothing is to be done.
-func already(snapshot *state.Snapshot, format string, args ...any) (*provisionrv1.SteerRolloutResponse, error) {
+// noChangeResponse builds the response to a request that needed no change.
+func noChangeResponse(snapshot *state.Snapshot, format string, args ...any) (*provisionrv1.SteerRolloutResponse, error) {
 	return &provisionrv1.SteerRolloutResponse{Message: fmt.Sprintf(format, args...), Version: snapshot.Version()}, nil
 }
 
-// because is what is recorded of who steers, and why.
-func because(ctx context.Context, reason string) string {
+// recordedReason returns the reason to record for a request, naming the caller if none was given.
+func recordedReason(ctx context.Context, reason string) string {
 	if name := auth.CallerOf(ctx).GetName(); reason == "" {
 		return "asked for by " + name
 	} else {
@@ -88,31 +88,31 @@ func because(ctx context.Context, reason string) string {
 }
 
 func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.PauseRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	why := because(ctx, req.Reason)
+	why := recordedReason(ctx, req.Reason)
 	if req.Pool == "" {
 		snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 		if err != nil {
 			return nil, err
 		}
 		if paused := snapshot.Cluster().GetPaused(); paused != "" {
-			return already(snapshot, "all pools are paused already: %s", paused)
+			return noChangeResponse(snapshot, "all pools are paused already: %s", paused)
 		}
 		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &why},
-			"all pools are paused: healthy machines will not be interrupted; failed machines are still repaired%s", alone(snapshot))
+			"all pools are paused: healthy machines will not be interrupted; failed machines are still repaired%s", pausedPoolsClause(snapshot))
 	}
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
 	if paused := p.GetRollout().GetPaused(); paused != "" {
-		return already(snapshot, "pool %s is paused already: %s", req.Pool, paused)
+		return noChangeResponse(snapshot, "pool %s is paused already: %s", req.Pool, paused)
 	}
 	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Paused: &why},
-		"pool %s is paused: healthy machines will not be interrupted%s; failed machines are still repaired", req.Pool, finishing(snapshot, req.Pool))
+		"pool %s is paused: healthy machines will not be interrupted%s; failed machines are still repaired", req.Pool, openTurnsClause(snapshot, req.Pool))
 }
 
-// finishing says who ends a turn that began before.
-func finishing(snapshot *state.Snapshot, pool string) string {
+// openTurnsClause names the machines that are still finishing a turn.
+func openTurnsClause(snapshot *state.Snapshot, pool string) string {
 	var slots []string
 	for m := range snapshot.MachinesOf(pool) {
 		if m.GetStatus().GetTurn() != nil {
@@ -148,7 +148,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	status := rolloutStatus(snapshot, p, tellings(snapshot), time.Now())
 	switch {
 	case req.AtOnce && r.GetAtOnce() == generation:
-		return already(snapshot, "all machines of pool %s are already applying generation %d at once", req.Pool, generation)
+		return noChangeResponse(snapshot, "all machines of pool %s are already applying generation %d at once", req.Pool, generation)
 	case req.AtOnce:
 		return s.steer(ctx, req.RequestId, c, "all machines of pool %s are applying generation %d at once", req.Pool, generation)
 	case c.Halted != nil:
@@ -159,7 +159,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 		c.Approved = true
 		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s", generation, req.Pool, still)
 	}
-	return already(snapshot, "there is nothing to resume: pool %s is neither paused nor halted%s; %s", req.Pool, still, status.Reason)
+	return noChangeResponse(snapshot, "there is nothing to resume: pool %s is neither paused nor halted%s; %s", req.Pool, still, status.Reason)
 }
 
 func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
@@ -170,17 +170,17 @@ func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.Resume
 	if err != nil {
 		return nil, err
 	}
-	also := alone(snapshot)
+	also := pausedPoolsClause(snapshot)
 	paused := snapshot.Cluster().GetPaused()
 	if paused == "" {
-		return already(snapshot, "there is nothing to resume: there is no cluster-wide pause%s", also)
+		return noChangeResponse(snapshot, "there is nothing to resume: there is no cluster-wide pause%s", also)
 	}
 	none := ""
 	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &none}, "all pools are resumed; they were paused: %s%s", paused, also)
 }
 
-// alone names the pools that are paused one by one, which a pause of all neither begins nor ends.
-func alone(snapshot *state.Snapshot) string {
+// pausedPoolsClause names the individually paused pools, which a cluster-wide pause does not affect.
+func pausedPoolsClause(snapshot *state.Snapshot) string {
 	var names []string
 	for p := range snapshot.Pools() {
 		if p.GetRollout().GetPaused() != "" {
@@ -200,14 +200,14 @@ func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.Abo
 	}
 	generation := p.GetMetadata().GetGeneration()
 	if halted := p.GetRollout().GetHalted(); halted != "" {
-		return already(snapshot, "generation %d of pool %s is already halted: %s", generation, req.Pool, halted)
+		return noChangeResponse(snapshot, "generation %d of pool %s is already halted: %s", generation, req.Pool, halted)
 	}
 	status := rolloutStatus(snapshot, p, tellings(snapshot), time.Now())
 	if status.State == rolloutDone {
 		return nil, errs.New(errs.Conflict, "cannot halt generation %d of pool %s: it is on all machines already", generation, req.Pool).
 			WithHint("`provisionr rollout undo %s` rolls it back", req.Pool)
 	}
-	why := because(ctx, req.Reason)
+	why := recordedReason(ctx, req.Reason)
 	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Generation: generation, Halted: &why},
 		"generation %d of pool %s is halted: %d of %d machines have it, and the rest stay unchanged", generation, req.Pool, status.Done, status.Size)
 }

@@ -101,15 +101,15 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisi
 	case out.Wanted != generation:
 		out.State, out.Reason, out.Since = machineHeld, fmt.Sprintf("it keeps generation %d for now", out.Wanted), nil
 	case !state.Proven(snapshot, p, m):
-		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, objection(snapshot, p, out.Id), fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
+		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, firstFailedProof(snapshot, p, out.Id), fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
 	default:
 		out.State, out.Since = machineProven, s.GetProvenAt()
 	}
 	return out
 }
 
-// objection is the first thing that a machine finds of itself not to hold.
-func objection(snapshot *state.Snapshot, p *provisionrv1.Pool, id string) string {
+// firstFailedProof describes the first proof that a machine reports as failed about itself.
+func firstFailedProof(snapshot *state.Snapshot, p *provisionrv1.Pool, id string) string {
 	for proof := range snapshot.Proofs(id) {
 		if why := state.Objection(proof, p.GetSpec().GetVerify().GetUnprovable()); why != "" && proof.GetObserver() == id {
 			return why

@@ -103,8 +103,8 @@ func ranges(n *agentv1.VpnNode) []string {
 	return append(all, n.GetRoutes()...)
 }
 
-// outgrown warns of a Vpn that a pool makes larger than its mesh limit while no machine could stand between: it stays a mesh.
-func outgrown(snapshot *state.Snapshot, pool *provisionrv1.Pool) string {
+// meshLimitWarning warns if a pool grows a VPN without relays beyond its mesh limit.
+func meshLimitWarning(snapshot *state.Snapshot, pool *provisionrv1.Pool) string {
 	name := pool.GetSpec().GetVpn().GetName()
 	vpn := snapshot.Vpn(name)
 	if vpn == nil {

@@ -172,7 +172,7 @@ func TestPlanWarnsOfAnOutgrownMesh(t *testing.T) {
 		pool *provisionrv1.Object
 		warn bool
 	}{{member("b", 1, false), false}, {member("b", 2, false), true}, {member("b", 2, true), false}, {member("a", 3, false), false}} {
-		if got := outgrown(c.store.Read(), test.pool.GetPool()); (got != "") != test.warn {
+		if got := meshLimitWarning(c.store.Read(), test.pool.GetPool()); (got != "") != test.warn {
 			t.Errorf("%v: %q", test.pool.GetPool().GetSpec(), got)
 		}
 	}

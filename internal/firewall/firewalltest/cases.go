@@ -1,4 +1,4 @@
-// Package firewalltest has every form of firewall rule and who lets in what by it, for the tests of machines and of clouds.
+// Package firewalltest provides test cases for every form of firewall rule, shared by the host and cloud firewall tests.
 package firewalltest
 
 import (

@@ -1,8 +1,7 @@
-// Command schemagen writes what is derived from the manifest's proto messages: docs/schema/provisionr.schema.json for
-// editors and docs/manifest.md for people.
+// Command schemagen generates docs/schema/provisionr.schema.json and docs/manifest.md from the manifest's proto messages.
 //
-// Shapes and rules come from the descriptors; comments are not kept in them, so those come from the OpenAPI document
-// that protogen wrote from the same files.
+// Structure and rules come from the descriptors. Descriptors carry no comments, so descriptions come from the OpenAPI
+// document that protogen generates from the same files.
 package main
 
 import (

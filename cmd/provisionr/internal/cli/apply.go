@@ -72,13 +72,13 @@ In an emergency, --at-once changes all machines together, even if that causes an
 }
 
 func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects []*provisionrv1.Object) error {
-	plan, err := planned(ctx, c, objects)
+	plan, err := requestPlan(ctx, c, objects)
 	if err != nil {
 		return err
 	}
 	writeChanges(s.Out, plan.Changes)
-	if n := refused(plan.Changes); n > 0 {
-		return notToBe(n)
+	if n := countRefused(plan.Changes); n > 0 {
+		return providerRefusal(n)
 	}
 	var pools []string
 	for _, o := range objects {
@@ -86,7 +86,7 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 			pools = append(pools, p.GetMetadata().GetName())
 		}
 	}
-	n, together := changing(plan.Changes), f.atOnce && len(pools) > 0
+	n, together := countChanging(plan.Changes), f.atOnce && len(pools) > 0
 	if (n > 0 || together) && !f.yes {
 		var question strings.Builder
 		writeLosses(&question, plan.Changes)

@@ -69,9 +69,9 @@ func (o *options) run(f func(ctx context.Context, c *client, args []string) erro
 			return err
 		}
 		if err = f(cmd.Context(), c, args); err == nil && len(o.servers) == 0 {
-			c.learn(cmd.Context())
+			c.refreshServers(cmd.Context())
 		}
-		c.warn(o.streams.Err)
+		c.warnOfExpiry(o.streams.Err)
 		return errors.Join(c.explain(err), c.conn.Close())
 	}
 }

@@ -21,14 +21,14 @@ func newConsole(o *options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = io.WriteString(o.streams.Out, harmless(r.Console))
+			_, err = io.WriteString(o.streams.Out, stripControls(r.Console))
 			return err
 		}),
 	}
 }
 
-// harmless strips control characters, so that console output cannot manipulate the user's terminal.
-func harmless(s string) string {
+// stripControls strips control characters, so that console output cannot manipulate the user's terminal.
+func stripControls(s string) string {
 	lines := strings.SplitAfter(s, "\n")
 	for i, line := range lines {
 		text, end := strings.CutSuffix(line, "\n")

@@ -119,7 +119,7 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 		d.title("Machines")
 		v := machineView()
 		t := table{header: v.header[:v.wide]}
-		for _, m := range ordered(machines.Machines) {
+		for _, m := range sortedMachines(machines.Machines) {
 			t.add(v.row(m)[:v.wide]...)
 		}
 		if err := t.write(w, colours(w)); err != nil {
@@ -192,7 +192,7 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 	}
 	if e := s.GetEvidence().GetConsole(); e != "" {
 		d.title("Console of the failed boot")
-		fmt.Fprintln(w, strings.TrimRight(harmless(e), "\n"))
+		fmt.Fprintln(w, strings.TrimRight(stripControls(e), "\n"))
 	}
 	all := newMatrix(m.GetSpec().GetPool(), proofs)
 	all.machines = []*provisionrv1.Machine{m}

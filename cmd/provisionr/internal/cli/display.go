@@ -17,8 +17,8 @@ type display interface {
 	// note prints a message alongside the scene.
 	note(string)
 	finish(scene)
-	// patience is how long to wait for a change before looking again.
-	patience() time.Duration
+	// pollTimeout is how long to wait for a change before looking again.
+	pollTimeout() time.Duration
 }
 
 // lineDisplay is the display for logs and pipes. It prints a line when a machine's phase or a ready machine's message changes.
@@ -31,7 +31,7 @@ type lineDisplay struct {
 	waves waves
 }
 
-func (d *lineDisplay) patience() time.Duration { return 3 * time.Second }
+func (d *lineDisplay) pollTimeout() time.Duration { return 3 * time.Second }
 
 func (d *lineDisplay) update(now scene) {
 	d.noted = ""
@@ -78,7 +78,7 @@ type screenDisplay struct {
 	begun         time.Time
 }
 
-func (d *screenDisplay) patience() time.Duration { return time.Second }
+func (d *screenDisplay) pollTimeout() time.Duration { return time.Second }
 
 func (d *screenDisplay) update(now scene) { d.draw(now, "") }
 

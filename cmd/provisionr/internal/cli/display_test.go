@@ -91,7 +91,7 @@ func TestCleanAndHarmless(t *testing.T) {
 	if got := clean("a\x1b]0;owned\x07\nb\u009bc\td"); got != "a]0;owned bc d" {
 		t.Errorf("got %q", got)
 	}
-	if got := harmless("one\r\n\x1b[2Jtwo"); got != "one\n[2Jtwo" {
+	if got := stripControls("one\r\n\x1b[2Jtwo"); got != "one\n[2Jtwo" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -105,7 +105,7 @@ func writeEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 	if e.GetWarning() {
 		reason = red.paint(reason, on)
 	}
-	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), orDash(about(e)), reason, clean(e.GetMessage()))
+	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), orDash(eventSubject(e)), reason, clean(e.GetMessage()))
 	if by := e.GetCaller().GetName(); by != "" {
 		line += dim.paint(" by "+by, on)
 	}

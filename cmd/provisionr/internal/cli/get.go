@@ -69,7 +69,7 @@ func runGet(ctx context.Context, c *client, s Streams, r resource, f getFlags, n
 	}
 	v := r.view()
 	if len(names) > 0 {
-		if items, err = pick(items, v, names); err != nil {
+		if items, err = selectByName(items, v, names); err != nil {
 			return err
 		}
 	}
@@ -77,8 +77,8 @@ func runGet(ctx context.Context, c *client, s Streams, r resource, f getFlags, n
 	return v.print(s, f.output)
 }
 
-// pick selects items by name. A machine is also found by its id and FQDN.
-func pick(items []proto.Message, v view, names []string) ([]proto.Message, error) {
+// selectByName selects items by name. A machine is also found by its id and FQDN.
+func selectByName(items []proto.Message, v view, names []string) ([]proto.Message, error) {
 	var out []proto.Message
 	for _, name := range names {
 		i := slices.IndexFunc(items, func(m proto.Message) bool {

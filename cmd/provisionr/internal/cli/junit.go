@@ -81,7 +81,7 @@ func (m matrix) junit(machine *provisionrv1.Machine, assumption string) junitCas
 		case provisionrv1.ProofState_PROOF_STATE_FAILED:
 			c.Failure = &junitMessage{
 				Message: fmt.Sprintf("expected %s, found %s", p.Expected, p.Found),
-				Text:    fmt.Sprintf("by: %s\nremedy: %s", m.named(p.Observer), p.Remedy),
+				Text:    fmt.Sprintf("by: %s\nremedy: %s", m.slotOf(p.Observer), p.Remedy),
 			}
 		case provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
 			c.Skipped = &junitMessage{Message: p.Found}

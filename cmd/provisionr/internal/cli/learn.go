@@ -19,9 +19,9 @@ const (
 	learnTimeout = time.Second
 )
 
-// learn caches the cluster's servers and CA certificates, as a fallback for those in the context. Failures are ignored: the
+// refreshServers caches the cluster's servers and CA certificates, as a fallback for those in the context. Failures are ignored: the
 // command has already done its work, and the next one tries again.
-func (c *client) learn(ctx context.Context) {
+func (c *client) refreshServers(ctx context.Context) {
 	if time.Since(c.context.Learned().At) < learnEvery {
 		return
 	}
@@ -37,8 +37,8 @@ func (c *client) learn(ctx context.Context) {
 // certificateSoon is how long before expiry users are warned about their certificate.
 const certificateSoon = 14 * 24 * time.Hour
 
-// warn prints a warning if the client certificate expires soon, while it can still be used to request a new one.
-func (c *client) warn(w io.Writer) {
+// warnOfExpiry prints a warning if the client certificate expires soon, while it can still be used to request a new one.
+func (c *client) warnOfExpiry(w io.Writer) {
 	if c.certificate == nil || time.Until(c.certificate.Leaf.NotAfter) > certificateSoon {
 		return
 	}

@@ -75,7 +75,7 @@ func readSources(s Streams, file string) ([]spec.Source, error) {
 	var sources []spec.Source
 	for _, e := range entries {
 		ext := strings.ToLower(filepath.Ext(e.Name()))
-		if e.Type() == fs.ModeDir || passing(e.Name()) || ext != ".yaml" && ext != ".yml" && ext != ".json" {
+		if e.Type() == fs.ModeDir || isScratchFile(e.Name()) || ext != ".yaml" && ext != ".yml" && ext != ".json" {
 			continue
 		}
 		source, err := readSource(filepath.Join(file, e.Name()))
@@ -93,9 +93,9 @@ func readSources(s Streams, file string) ([]spec.Source, error) {
 	return sources, nil
 }
 
-// passing reports whether name is an editor or system scratch file, such as .#web.yaml (Emacs), ~$web.yaml (Office) or
+// isScratchFile reports whether name is an editor or system scratch file, such as .#web.yaml (Emacs), ~$web.yaml (Office) or
 // ._web.yaml (macOS).
-func passing(name string) bool {
+func isScratchFile(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.HasPrefix(name, "~$") || strings.HasPrefix(name, "#")
 }
 

@@ -68,25 +68,25 @@ unreachable machine counts as a change.`,
 }
 
 func runPlan(ctx context.Context, c *client, s Streams, f planFlags, objects []*provisionrv1.Object) error {
-	response, err := planned(ctx, c, objects)
+	response, err := requestPlan(ctx, c, objects)
 	if err != nil {
 		return err
 	}
 	if err := f.output.message(s.Out, response, func() { writeChanges(s.Out, response.Changes) }); err != nil {
 		return err
 	}
-	if n := refused(response.Changes); n > 0 {
-		return notToBe(n)
+	if n := countRefused(response.Changes); n > 0 {
+		return providerRefusal(n)
 	}
-	if changing(response.Changes) > 0 {
+	if countChanging(response.Changes) > 0 {
 		return exitChanges
 	}
 	return nil
 }
 
-// planned requests a plan. It fails if the servers predate PoolSpec.keep_size, because they would read an omitted size as 0 and
+// requestPlan requests a plan. It fails if the servers predate PoolSpec.keep_size, because they would read an omitted size as 0 and
 // delete all of the pool's machines.
-func planned(ctx context.Context, c *client, objects []*provisionrv1.Object) (*provisionrv1.PlanResponse, error) {
+func requestPlan(ctx context.Context, c *client, objects []*provisionrv1.Object) (*provisionrv1.PlanResponse, error) {
 	response, err := c.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
 	if err != nil {
 		return nil, err
@@ -101,8 +101,8 @@ func planned(ctx context.Context, c *client, objects []*provisionrv1.Object) (*p
 	return response, nil
 }
 
-// refused counts the changes that a provider cannot do.
-func refused(changes []*provisionrv1.Change) int {
+// countRefused counts the changes that a provider cannot do.
+func countRefused(changes []*provisionrv1.Change) int {
 	n := 0
 	for _, c := range changes {
 		if len(c.Errors) > 0 {
@@ -112,13 +112,13 @@ func refused(changes []*provisionrv1.Change) int {
 	return n
 }
 
-func notToBe(n int) error {
+func providerRefusal(n int) error {
 	return errs.New(errs.Invalid, "cannot apply this manifest: a provider refuses %s", counted(n, "change")).
 		WithHint("see the error lines above; nothing was changed")
 }
 
-// changing counts the changes whose action is not "none".
-func changing(changes []*provisionrv1.Change) int {
+// countChanging counts the changes whose action is not "none".
+func countChanging(changes []*provisionrv1.Change) int {
 	n := 0
 	for _, c := range changes {
 		if c.Action != "none" || len(c.Machines) > 0 {
@@ -175,7 +175,7 @@ func writeChanges(w io.Writer, changes []*provisionrv1.Change) {
 			fmt.Fprintln(w, red.paint("  error: "+clean(text), on))
 		}
 	}
-	if changing(changes) == 0 {
+	if countChanging(changes) == 0 {
 		fmt.Fprintf(w, "nothing to change: %s as in the manifest\n", counted(len(changes), "object"))
 		return
 	}

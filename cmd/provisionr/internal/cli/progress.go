@@ -41,7 +41,7 @@ func untilReady(ctx context.Context, c *client, s Streams, f waitFlags, pools []
 			if stalled[r.GetPool()] == nil {
 				stalled[r.GetPool()] = &stalling{}
 			}
-			if err := stalled[r.GetPool()].over(r, time.Now()); err != nil {
+			if err := stalled[r.GetPool()].checkStalled(r, time.Now()); err != nil {
 				return false, err
 			}
 		}
@@ -51,7 +51,7 @@ func untilReady(ctx context.Context, c *client, s Streams, f waitFlags, pools []
 				return false, errs.New(errs.NotFound, "cannot wait for pool %s: it has been deleted", name)
 			}
 			p := now.pools[i]
-			if p.GetStatus().GetState() != "ready" || exact && p.GetStatus().GetMachines() > p.GetSpec().GetSize() || !reached(p, now) {
+			if p.GetStatus().GetState() != "ready" || exact && p.GetStatus().GetMachines() > p.GetSpec().GetSize() || !generationProven(p, now) {
 				return false, nil
 			}
 		}
@@ -80,11 +80,11 @@ func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (boo
 		index uint64
 	)
 	for {
-		next, newest, err := w.look(bounded, index)
+		next, newest, err := w.pollScene(bounded, index)
 		switch {
 		case bounded.Err() != nil:
 			w.display.finish(now)
-			return w.gaveUp(ctx, f, now)
+			return w.waitError(ctx, f, now)
 		case errs.Is(errs.FromRPC(err), errs.Timeout):
 			// Either our deadline passed or the server was slow. The next iteration finds out which.
 			w.rest(bounded, time.Second)
@@ -118,10 +118,10 @@ const shortest = 100 * time.Millisecond
 // rest waits for a time, or less if ctx ends, which the caller sees by itself.
 func (w *watching) rest(ctx context.Context, d time.Duration) { _ = pause(ctx, d) }
 
-// look long-polls for a change after index and returns the current scene.
-func (w *watching) look(ctx context.Context, index uint64) (scene, uint64, error) {
+// pollScene long-polls for a change after index and returns the current scene.
+func (w *watching) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
 	machines, err := w.client.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
-		Index: index, Wait: durationpb.New(w.display.patience()),
+		Index: index, Wait: durationpb.New(w.display.pollTimeout()),
 	})
 	if err != nil {
 		return scene{}, 0, err
@@ -143,14 +143,14 @@ func (w *watching) look(ctx context.Context, index uint64) (scene, uint64, error
 	now := scene{
 		rollouts: slices.DeleteFunc(rollouts.GetRollouts(), func(r *provisionrv1.RolloutStatus) bool { return !slices.Contains(w.pools, r.GetPool()) }),
 		pools:    slices.DeleteFunc(pools.Pools, func(p *provisionrv1.Pool) bool { return !slices.Contains(w.pools, p.GetMetadata().GetName()) }),
-		machines: slices.DeleteFunc(ordered(machines.Machines), func(m *provisionrv1.Machine) bool {
+		machines: slices.DeleteFunc(sortedMachines(machines.Machines), func(m *provisionrv1.Machine) bool {
 			return !slices.Contains(w.pools, m.GetSpec().GetPool())
 		}),
 	}
 	return now, machines.GetVersion().GetIndex(), nil
 }
 
-func (w *watching) gaveUp(ctx context.Context, f waitFlags, now scene) error {
+func (w *watching) waitError(ctx context.Context, f waitFlags, now scene) error {
 	names := strings.Join(w.pools, ", ")
 	if errors.Is(ctx.Err(), context.Canceled) {
 		fmt.Fprintf(w.streams.Err, "stopped watching %s: the change continues in the background\nhint: follow it with `provisionr rollout status`, or pause it with `provisionr rollout pause %s`\n", names, w.pools[0])
@@ -158,7 +158,7 @@ func (w *watching) gaveUp(ctx context.Context, f waitFlags, now scene) error {
 	}
 	for _, r := range now.rollouts {
 		if r.GetAsks() || r.GetState() == "paused" {
-			return ended(r, fmt.Sprintf("waiting for %s took longer than %s: pool %s is %s: %s", names, f.timeout, r.GetPool(), r.GetState(), r.GetReason()))
+			return rolloutError(r, fmt.Sprintf("waiting for %s took longer than %s: pool %s is %s: %s", names, f.timeout, r.GetPool(), r.GetState(), r.GetReason()))
 		}
 	}
 	return errs.New(errs.Timeout, "waiting for %s took longer than %s: the change continues in the background", names, f.timeout).
@@ -177,8 +177,8 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// ordered sorts machines by pool, slot number and creation.
-func ordered(machines []*provisionrv1.Machine) []*provisionrv1.Machine {
+// sortedMachines sorts machines by pool, slot number and creation.
+func sortedMachines(machines []*provisionrv1.Machine) []*provisionrv1.Machine {
 	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
 		if c := strings.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()); c != 0 {
 			return c

@@ -53,7 +53,7 @@ func poolView() view {
 
 func getMachines(ctx context.Context, c *client, pool string, gone bool) ([]proto.Message, error) {
 	r, err := c.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool, Gone: gone})
-	return messages(ordered(r.GetMachines()), err)
+	return messages(sortedMachines(r.GetMachines()), err)
 }
 
 func machineView() view {
@@ -150,12 +150,12 @@ func eventView() view {
 			if e.GetWarning() {
 				reason.style = red
 			}
-			return []any{age(e.GetTime()), orDash(about(e)), reason, e.GetMessage(), orDash(e.GetCaller().GetName()), dec(e.GetVersion().GetIndex())}
+			return []any{age(e.GetTime()), orDash(eventSubject(e)), reason, e.GetMessage(), orDash(e.GetCaller().GetName()), dec(e.GetVersion().GetIndex())}
 		})}
 }
 
-// about is the machine, else the pool, that an event is about.
-func about(e *provisionrv1.Event) string {
+// eventSubject is the machine, else the pool, that an event is about.
+func eventSubject(e *provisionrv1.Event) string {
 	for _, name := range []string{e.GetSlot(), e.GetMachine(), e.GetPool()} {
 		if name != "" {
 			return name

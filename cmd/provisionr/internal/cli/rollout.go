@@ -35,8 +35,8 @@ func poolOrAll(all bool, args []string) (string, error) {
 	return args[0], nil
 }
 
-// steering builds a command that controls one pool's rollout. If all is not nil, the command also accepts --all.
-func (o *options) steering(use, short, long string, all *bool, steer func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error)) *cobra.Command {
+// newSteerCommand builds a command that controls one pool's rollout. If all is not nil, the command also accepts --all.
+func (o *options) newSteerCommand(use, short, long string, all *bool, steer func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error)) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, Args: cobra.MaximumNArgs(1), ValidArgsFunction: o.completeNames(resourceOf("pools")),
@@ -66,7 +66,7 @@ func (o *options) steering(use, short, long string, all *bool, steer func(ctx co
 func newRolloutPause(o *options) *cobra.Command {
 	var all bool
 	var reason string
-	cmd := o.steering("pause POOL | pause --all", "Stop interrupting healthy machines",
+	cmd := o.newSteerCommand("pause POOL | pause --all", "Stop interrupting healthy machines",
 		`Stop interrupting healthy machines until "rollout resume".
 
 Turns in progress finish, and failed machines are still repaired. A pause with --all is independent
@@ -80,7 +80,7 @@ of the pauses of individual pools: resume each separately.`, &all,
 
 func newRolloutResume(o *options) *cobra.Command {
 	var all bool
-	return o.steering("resume POOL | resume --all", "Continue a paused, halted or waiting rollout",
+	return o.newSteerCommand("resume POOL | resume --all", "Continue a paused, halted or waiting rollout",
 		`End a pause, retry a halted rollout, or approve a rollout that is waiting after its first wave.`, &all,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
 			return c.rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, RequestId: requestID()})
@@ -89,7 +89,7 @@ func newRolloutResume(o *options) *cobra.Command {
 
 func newRolloutAbort(o *options) *cobra.Command {
 	var reason string
-	cmd := o.steering("abort POOL", "Halt a rollout",
+	cmd := o.newSteerCommand("abort POOL", "Halt a rollout",
 		`Halt a rollout. Machines that have not received the change stay as they are.
 
 Machines that already have the change keep it. Use "rollout undo" to revert them.`, nil,

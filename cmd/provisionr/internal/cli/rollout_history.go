@@ -79,8 +79,8 @@ too, or the next apply brings the change back.`,
 			}
 			changes := []*provisionrv1.Change{plan.GetChange()}
 			writeChanges(o.streams.Out, changes)
-			if refused(changes) > 0 {
-				return notToBe(1)
+			if countRefused(changes) > 0 {
+				return providerRefusal(1)
 			}
 			if !yes {
 				if err := ask(ctx, o.streams, fmt.Sprintf("roll pool %s back to generation %d?", args[0], plan.GetTo())); err != nil {

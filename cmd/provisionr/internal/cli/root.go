@@ -89,14 +89,14 @@ func Main(root *cobra.Command, s Streams, args []string) int {
 		return int(code)
 	}
 	if err != nil {
-		complain(s.Err, err)
+		printError(s.Err, err)
 		return int(exitError)
 	}
 	return 0
 }
 
-// complain prints an error and its hint.
-func complain(w io.Writer, err error) {
+// printError prints an error and its hint.
+func printError(w io.Writer, err error) {
 	var problems spec.Problems
 	if errors.As(err, &problems) {
 		fmt.Fprintln(w, problems.Error())

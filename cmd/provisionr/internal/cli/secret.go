@@ -89,9 +89,9 @@ func secretValue(s Streams, args []string, file string) (value []byte, err error
 			return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
 		}
 		defer f.Close()
-		return bounded(f)
+		return readSecretValue(f)
 	case len(args) > 1:
-		return bounded(s.In)
+		return readSecretValue(s.In)
 	}
 	fd, ok := descriptor(s.In)
 	if !ok {
@@ -112,7 +112,7 @@ func secretValue(s Streams, args []string, file string) (value []byte, err error
 	return typed[0], nil
 }
 
-func bounded(r io.Reader) ([]byte, error) {
+func readSecretValue(r io.Reader) ([]byte, error) {
 	value, err := io.ReadAll(io.LimitReader(r, maxSecret+1))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)

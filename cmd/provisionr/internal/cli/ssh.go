@@ -96,7 +96,7 @@ func runSSH(ctx context.Context, c *client, s Streams, f sshFlags, name string, 
 		}
 	}
 	args = append(append(args, "-l", f.user, "--", address), command...)
-	return passOn(ctx, s, "ssh", args)
+	return runAttached(ctx, s, "ssh", args)
 }
 
 // sshAddress is where a machine is reached.
@@ -187,8 +187,8 @@ func knownHosts(contextName string) (string, error) {
 	return filepath.Join(dir, filepath.Base(contextName)), nil
 }
 
-// passOn runs a program with our streams and ends with its exit code.
-func passOn(ctx context.Context, s Streams, program string, args []string) error {
+// runAttached runs a program with our streams and ends with its exit code.
+func runAttached(ctx context.Context, s Streams, program string, args []string) error {
 	cmd := exec.Command(program, args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = s.In, s.Out, s.Err
 	if err := cmd.Start(); err != nil {

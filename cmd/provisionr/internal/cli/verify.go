@@ -83,7 +83,7 @@ func runVerify(ctx context.Context, c *client, s Streams, f verifyFlags, pools [
 		return err
 	}
 	for _, m := range matrices {
-		if !m.good() {
+		if !m.allProven() {
 			return exitError
 		}
 	}
@@ -98,7 +98,7 @@ func proofsOf(ctx context.Context, c *client, f verifyFlags, pool string) (*prov
 }
 
 func newMatrix(pool string, r *provisionrv1.ListProofsResponse) matrix {
-	m := matrix{pool: pool, machines: ordered(r.Machines), proofs: map[string]map[string][]*provisionrv1.Proof{}}
+	m := matrix{pool: pool, machines: sortedMachines(r.Machines), proofs: map[string]map[string][]*provisionrv1.Proof{}}
 	for _, p := range r.Proofs {
 		if m.proofs[p.Machine] == nil {
 			m.proofs[p.Machine] = map[string][]*provisionrv1.Proof{}
@@ -133,8 +133,8 @@ func (m matrix) outcome(machine, assumption string) provisionrv1.ProofState {
 	return slices.MaxFunc(proofs, func(a, b *provisionrv1.Proof) int { return cmp.Compare(rank(a), rank(b)) }).State
 }
 
-// good reports whether every machine has every proof and none failed.
-func (m matrix) good() bool {
+// allProven reports whether every machine has every proof and none failed.
+func (m matrix) allProven() bool {
 	for _, machine := range m.machines {
 		id := machine.GetMetadata().GetName()
 		if len(m.proofs[id]) == 0 {
@@ -149,8 +149,8 @@ func (m matrix) good() bool {
 	return true
 }
 
-// named returns the slot of a machine id, or the id.
-func (m matrix) named(id string) string {
+// slotOf returns the slot of a machine id, or the id.
+func (m matrix) slotOf(id string) string {
 	for _, machine := range m.machines {
 		if machine.GetMetadata().GetName() == id {
 			return machineName(machine)
@@ -272,7 +272,7 @@ func (m matrix) writeDetails(w io.Writer) {
 					if !slices.Contains(order, reason) {
 						order = append(order, reason)
 					}
-					if name := m.named(id); !slices.Contains(reasons[reason], name) {
+					if name := m.slotOf(id); !slices.Contains(reasons[reason], name) {
 						reasons[reason] = append(reasons[reason], name)
 					}
 				}
@@ -293,8 +293,8 @@ func (m matrix) writeDetails(w io.Writer) {
 }
 
 func (m matrix) writeFailure(w io.Writer, p *provisionrv1.Proof) {
-	fmt.Fprintln(w, red.paint(fmt.Sprintf("FAIL %s %s", m.named(p.Machine), p.Assumption), colours(w)))
-	for _, line := range [][2]string{{"expected", p.Expected}, {"found", p.Found}, {"by", m.named(p.Observer)}, {"remedy", p.Remedy}} {
+	fmt.Fprintln(w, red.paint(fmt.Sprintf("FAIL %s %s", m.slotOf(p.Machine), p.Assumption), colours(w)))
+	for _, line := range [][2]string{{"expected", p.Expected}, {"found", p.Found}, {"by", m.slotOf(p.Observer)}, {"remedy", p.Remedy}} {
 		if line[1] != "" {
 			fmt.Fprintf(w, "     %-9s %s\n", line[0]+":", clean(line[1]))
 		}

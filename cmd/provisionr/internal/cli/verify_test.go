@@ -64,7 +64,7 @@ func TestMatrixTellsWhatToDo(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := "FAIL web-2 hadoop.ptr\n     expected: x\n     found:    y[31m\n     by:       web-2\n     remedy:   do z\npool web: 5 proven, 1 failed, 0 not provable, 0 missing\n"
-	if !strings.HasSuffix(out.String(), want) || m.good() {
+	if !strings.HasSuffix(out.String(), want) || m.allProven() {
 		t.Errorf("got %q, want it to end with %q", out.String(), want)
 	}
 }

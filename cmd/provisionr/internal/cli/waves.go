@@ -11,9 +11,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// reached reports whether a pool's current generation is proven on all of its existing machines. Machines that cannot be
+// generationProven reports whether a pool's current generation is proven on all of its existing machines. Machines that cannot be
 // launched yet are ignored, because the pool's state already reflects whether it has enough.
-func reached(p *provisionrv1.Pool, now scene) bool {
+func generationProven(p *provisionrv1.Pool, now scene) bool {
 	generation := p.GetMetadata().GetGeneration()
 	r := now.rollout(p.GetMetadata().GetName())
 	if r == nil {
@@ -50,10 +50,10 @@ type stalling struct {
 	since time.Time
 }
 
-// over returns an error if the rollout needs an operator: it is halted, or machines have been failing without progress.
-func (s *stalling) over(r *provisionrv1.RolloutStatus, now time.Time) error {
+// checkStalled returns an error if the rollout needs an operator: it is halted, or machines have been failing without progress.
+func (s *stalling) checkStalled(r *provisionrv1.RolloutStatus, now time.Time) error {
 	if r.GetState() == "halted" {
-		return ended(r, fmt.Sprintf("generation %d of pool %s is halted: %s", r.GetGeneration(), r.GetPool(), r.GetReason()))
+		return rolloutError(r, fmt.Sprintf("generation %d of pool %s is halted: %s", r.GetGeneration(), r.GetPool(), r.GetReason()))
 	}
 	var what, first string
 	for _, m := range r.GetMachines() {
@@ -69,11 +69,11 @@ func (s *stalling) over(r *provisionrv1.RolloutStatus, now time.Time) error {
 	if now.Sub(s.since) < failsFor {
 		return nil
 	}
-	return ended(r, fmt.Sprintf("pool %s is not becoming ready: %s; the servers keep retrying", r.GetPool(), first))
+	return rolloutError(r, fmt.Sprintf("pool %s is not becoming ready: %s; the servers keep retrying", r.GetPool(), first))
 }
 
-// ended builds an error from the failing machines' latest messages and the suggested commands.
-func ended(r *provisionrv1.RolloutStatus, why string) error {
+// rolloutError builds an error from the failing machines' latest messages and the suggested commands.
+func rolloutError(r *provisionrv1.RolloutStatus, why string) error {
 	for _, m := range r.GetMachines() {
 		if m.GetState() == "failing" && !strings.Contains(why, m.GetReason()) {
 			why += fmt.Sprintf("\n  %s: %s", m.GetMachine(), clean(m.GetReason()))

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// patience is how long a run may be out of reach before nobody follows it any more.
-	patience = 5 * time.Minute
+	// pollTimeout is how long a run may be out of reach before nobody follows it any more.
+	pollTimeout = 5 * time.Minute
 	// cancelWithin bounds the last call of a command that is being ended.
 	cancelWithin = 10 * time.Second
 )
@@ -87,8 +87,8 @@ func (f following) follow(ctx context.Context, c *client, s Streams, name string
 				return codeOf(r)
 			}
 		case errs.Is(errs.FromRPC(err), errs.Unavailable), errs.Is(errs.FromRPC(err), errs.Timeout):
-			if time.Since(reached) > patience {
-				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s goes on by itself\n", patience, name)
+			if time.Since(reached) > pollTimeout {
+				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s goes on by itself\n", pollTimeout, name)
 				return exitLost
 			}
 			_ = pause(ctx, time.Second)
