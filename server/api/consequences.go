@@ -71,10 +71,10 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		c.Warnings = append(c.Warnings, fmt.Sprintf("keep applies only to new machines: the disks of %d existing machines are still deleted with them, so copy their data before they are replaced", n))
 	}
 	if deleted > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are deleted, along with the data on their disks", deleted))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are deleted, with what is on their disks", deleted))
 	}
 	if replaced > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are replaced, losing the data on their disks: the change cannot be made in place", replaced))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are replaced, with what is on their disks: the change cannot be made in place", replaced))
 	}
 	if before == nil && size == 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", name))

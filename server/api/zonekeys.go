@@ -67,7 +67,7 @@ func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.Ac
 // zoneConsequences says what a change of a zone means for those who ask for its names.
 func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
 	if signs(before) && !signs(after) {
-		c.Warnings = append(c.Warnings, "the zone will no longer be signed: validating resolvers will reject it while its parent zone has a DS record")
+		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")
 	}
 	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
 		if secret := k.GetSecret(); snapshot.Secret(secret) == nil {

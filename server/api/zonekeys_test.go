@@ -126,7 +126,7 @@ func TestPlanWarnsOfZones(t *testing.T) {
 	}})
 	c.ok(err)
 	warnings := strings.Join(plan.Changes[0].Warnings, "\n")
-	if !strings.Contains(warnings, "no longer be signed") || !strings.Contains(warnings, "secret later does not exist yet") {
+	if !strings.Contains(warnings, "not signed any more") || !strings.Contains(warnings, "secret later does not exist yet") {
 		t.Errorf("warnings: %s", warnings)
 	}
 }
