@@ -7,7 +7,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// examine makes checks for a server, or runs the command before the machine leaves.
+// examine runs health checks for a server.
 func (a *Agent) examine(ctx context.Context, e *agentv1.Examine) (*agentv1.Examination, error) {
 	s := a.state.Load()
 	switch {
@@ -15,9 +15,6 @@ func (a *Agent) examine(ctx context.Context, e *agentv1.Examine) (*agentv1.Exami
 		return nil, errs.New(errs.Unsupported, "cannot make checks on this machine: it runs no commands")
 	case s == nil:
 		return nil, errs.New(errs.Unavailable, "cannot make checks: the machine has no desired state yet")
-	}
-	if len(e.GetLeave()) > 0 {
-		a.config.Logger.Info("running the command before leaving", "program", e.Leave[0])
 	}
 	return a.config.Parts.Examine(ctx, s, e)
 }

@@ -32,7 +32,4 @@ func TestExamine(t *testing.T) {
 	if got := a.GetExamination(); a.Error != "" || !got.GetLast() || len(got.Outcomes) != 2 || !got.Outcomes[0].Holds || got.Outcomes[0].Found != "fine" || got.Outcomes[1].Holds {
 		t.Errorf("now: %v", a)
 	}
-	if a := ask("leave", &agentv1.Examine{Leave: []string{"sh", "-c", "echo still busy >&2; exit 4"}}); !strings.Contains(a.Error, "exit 4: still busy") {
-		t.Errorf("leave: %v", a)
-	}
 }

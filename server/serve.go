@@ -176,11 +176,11 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	}
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: func(ctx context.Context, id string, command *raftlogv1.Command) error {
-			_, err := s.node.Do(ctx, s.caller(), id, command)
+		Commit: func(ctx context.Context, command *raftlogv1.Command) error {
+			_, err := s.node.Do(ctx, s.caller(), "", command)
 			return err
 		},
-		Tell: func(ctx context.Context, subject, text string) error {
+		Notify: func(ctx context.Context, subject, text string) error {
 			return s.tellPeople(ctx, targets, subject, text)
 		},
 	})
@@ -194,7 +194,7 @@ func (s *Server) tellPeople(ctx context.Context, targets []notify.Target, subjec
 	name := cmp.Or(s.store.Read().Cluster().GetName(), "provisionr")
 	var failed []error
 	for _, target := range targets {
-		failed = append(failed, target.Send(ctx, notify.Notice{Cluster: name, Subject: subject, Words: text}))
+		failed = append(failed, target.Send(ctx, notify.Notice{Cluster: name, Subject: subject, Message: text}))
 	}
 	return errors.Join(failed...)
 }

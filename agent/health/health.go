@@ -25,8 +25,6 @@ const (
 	timeout = 10 * time.Second
 	// pause lies between attempts.
 	pause = time.Second
-	// leaveWithin bounds the command before a machine leaves where the question does not.
-	leaveWithin = 5 * time.Minute
 )
 
 // Examiner asks a machine. It is safe for several goroutines.
@@ -47,11 +45,8 @@ func New(h *host.Host) *Examiner {
 }
 
 // Examine answers all questions of e, in their order, once the slowest has its answer. Address is the machine's own; where it is
-// empty, ports are looked for on the loopback. An error says that the command before leaving did not succeed, or that ctx ended.
+// empty, ports are looked for on the loopback.
 func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Examine) (*agentv1.Examination, error) {
-	if len(e.GetLeave()) > 0 {
-		return &agentv1.Examination{}, x.leave(ctx, e)
-	}
 	if len(e.GetChecks()) > maxChecks {
 		return nil, errs.New(errs.Exhausted, "cannot make %d checks at once: at most %d", len(e.GetChecks()), maxChecks)
 	}
@@ -68,17 +63,6 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 		return nil, err // what was cut short says nothing
 	}
 	return examined, nil
-}
-
-func (x *Examiner) leave(ctx context.Context, e *agentv1.Examine) error {
-	within := leaveWithin
-	if d := e.GetLeaveWithin().AsDuration(); d > 0 {
-		within = d
-	}
-	if ok, found := x.command(ctx, e.GetLeave(), within, ""); !ok {
-		return errs.New(errs.Conflict, "the command before leaving did not succeed: %s", found)
-	}
-	return nil
 }
 
 // try asks a question until it holds or its attempts are used up.
@@ -134,9 +118,9 @@ func (x *Examiner) command(ctx context.Context, command []string, within time.Du
 	case err != nil:
 		return false, err.Error()
 	}
-	said := lastLine(string(r.Stdout))
+	said := text.LastLine(string(r.Stdout))
 	if r.Exit != 0 {
-		if complaint := lastLine(string(r.Stderr)); complaint != "" {
+		if complaint := text.LastLine(string(r.Stderr)); complaint != "" {
 			said = complaint
 		}
 		return false, strings.TrimSuffix(fmt.Sprintf("exit %d: %s", r.Exit, said), ": ")
@@ -145,9 +129,4 @@ func (x *Examiner) command(ctx context.Context, command []string, within time.Du
 		said = "exit 0"
 	}
 	return strings.Contains(string(r.Stdout), expect), said
-}
-
-func lastLine(s string) string {
-	s = strings.TrimSpace(s)
-	return strings.TrimSpace(s[strings.LastIndexByte(s, '\n')+1:])
 }

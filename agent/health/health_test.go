@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/host/hosttest"
-	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -116,18 +114,5 @@ func TestCommandInTime(t *testing.T) {
 	c := &agentv1.Check{Command: []string{"sh", "-c", "sleep 60 & wait"}, Timeout: durationpb.New(100 * time.Millisecond)}
 	if got := one(t, New(&h), c); got.Holds || got.Found != "sh did not end within 100ms" {
 		t.Error(got)
-	}
-}
-
-func TestLeaving(t *testing.T) {
-	h, commands, _ := hosttest.New(t)
-	commands.Answer("drain", "done")
-	commands.Fail("refuse", 1, "under-replicated")
-	x := New(&h)
-	if _, err := x.Examine(t.Context(), "", &agentv1.Examine{Leave: []string{"drain", "now"}}); err != nil {
-		t.Error(err)
-	}
-	if _, err := x.Examine(t.Context(), "", &agentv1.Examine{Leave: []string{"refuse"}}); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "exit 1: under-replicated") {
-		t.Error(err)
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 // maxBody bounds how much of an answer is searched for the expected text, in bytes.
@@ -82,7 +84,7 @@ func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool
 	if err != nil {
 		return false, reason(err)
 	}
-	return false, fmt.Sprintf("it answers %s, and last %q", resp.Status, lastLine(string(body)))
+	return false, fmt.Sprintf("it answers %s, and last %q", resp.Status, text.LastLine(string(body)))
 }
 
 // reason is an error of a connection without the ports of this side, which are others each time.

@@ -1,6 +1,6 @@
-// Package task runs commands once for the servers, however often they ask.
+// Package task runs commands at most once, however often the servers request them.
 //
-// A task has an id. That it begins is on disk before it does, and what came of it afterwards, so that the same question again is
-// answered and nothing is run twice: by another server, in another session, or after the agent was started again. A command goes on
-// while no server is connected. It ends with the agent, and is said to have ended in an unknown way then.
+// A task's id is written to disk before its command starts, and its result afterwards. A repeated request, from any server and in any
+// session, gets the stored result. Commands keep running while the agent is disconnected. They end with the agent, and their result is
+// then reported as unknown.
 package task

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -33,13 +34,15 @@ const (
 )
 
 const (
-	// maxRunning bounds the commands at a time, maxKept the tasks that are remembered: the oldest are forgotten first.
+	// maxRunning bounds concurrent commands.
 	maxRunning = 16
-	maxKept    = 1000
-	// maxOutput is how much of what a command prints is kept: its end. maxCollected bounds the files of one task together.
+	// maxKept and maxKeptBytes bound the stored results. The oldest are deleted first.
+	maxKept      = 1000
+	maxKeptBytes = 64 << 20
+	// maxOutput bounds the tail of a command's output that is kept, maxCollected all files of one task, in bytes.
 	maxOutput    = 16 << 10
 	maxCollected = 1 << 20
-	// defaultTimeout bounds a command where the task does not.
+	// defaultTimeout applies to tasks without a timeout.
 	defaultTimeout = 5 * time.Minute
 )
 
@@ -48,7 +51,7 @@ type Runner interface {
 	Stream(ctx context.Context, c host.Command, stdout, stderr io.Writer) (int, error)
 }
 
-// Tasks are those of one machine. They are safe for several goroutines.
+// Tasks runs the tasks of one machine. It is safe for concurrent use.
 type Tasks struct {
 	host   *host.Host
 	runner Runner
@@ -73,7 +76,7 @@ func New(h *host.Host, r Runner, logger *slog.Logger) *Tasks {
 	return &Tasks{host: h, runner: r, logger: logger, running: map[string]*running{}, life: life, end: end}
 }
 
-// Close ends the commands that still run.
+// Close kills running commands and waits for them.
 func (t *Tasks) Close() {
 	t.end()
 	t.work.Wait()
@@ -81,7 +84,7 @@ func (t *Tasks) Close() {
 
 var validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,200}$`)
 
-// Do runs a task, unless it has been, and returns what came of it or, where the command still runs after task.Wait, that it does.
+// Do starts a task if its id is new, and returns its result. If the command is still running after task.Wait, the state is Running.
 func (t *Tasks) Do(ctx context.Context, task *agentv1.Task) (*agentv1.TaskResult, error) {
 	if !validID.MatchString(task.GetId()) {
 		return nil, errs.New(errs.Invalid, "a task needs an id")
@@ -105,7 +108,7 @@ func (t *Tasks) Do(ctx context.Context, task *agentv1.Task) (*agentv1.TaskResult
 	}
 }
 
-// begin returns the command that runs, which it starts where the task is new, or what came of the task.
+// begin returns either the running command, which it starts if the task is new, or the stored result.
 func (t *Tasks) begin(task *agentv1.Task) (*running, *agentv1.TaskResult, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,31 +119,33 @@ func (t *Tasks) begin(task *agentv1.Task) (*running, *agentv1.TaskResult, error)
 	known, err := t.read(id)
 	switch {
 	case err == nil && known.GetState() == Running:
-		// The agent that began it has ended, and its commands with it.
-		known.State, known.Error = Unknown, "the agent ended while the command ran"
+		// An earlier agent process started it.
+		known.State, known.Error = Unknown, "the agent or the machine restarted while the command was running"
 		return nil, known, nil
 	case err == nil:
 		return nil, known, nil
 	case !errors.Is(err, fs.ErrNotExist):
-		return nil, nil, errs.New(errs.Internal, "cannot read what came of a task: %w", err)
+		return nil, nil, errs.New(errs.Internal, "cannot read the result of a task: %w", err)
 	case task.GetCancel():
-		return nil, &agentv1.TaskResult{State: Ended, Error: "cancelled before it began"}, nil
+		// The result is stored because the request that starts the task may still arrive.
+		known = &agentv1.TaskResult{State: Ended, Error: "cancelled or timed out before it started"}
+		return nil, known, t.write(id, known)
 	case len(task.GetCommand()) == 0:
 		return nil, nil, errs.New(errs.Invalid, "a task needs a command")
 	case len(t.running) >= maxRunning:
-		return nil, nil, errs.New(errs.Exhausted, "%d commands run on this machine already", maxRunning)
+		return nil, nil, errs.New(errs.Exhausted, "cannot start another command: %d are running", maxRunning)
 	case t.life.Err() != nil:
-		return nil, nil, errs.New(errs.Unavailable, "the agent is ending")
+		return nil, nil, errs.New(errs.Unavailable, "the agent is shutting down")
 	}
 	begun := &agentv1.TaskResult{State: Running, Started: timestamppb.Now()}
 	if err := t.write(id, begun); err != nil {
-		return nil, nil, errs.New(errs.Internal, "cannot note that a command begins: %w", err)
+		return nil, nil, errs.New(errs.Internal, "cannot record the start of a command: %w", err)
 	}
-	t.forget()
 	life, cancel := context.WithCancel(t.life)
 	one := &running{cancel: cancel, done: make(chan struct{})}
 	t.running[id] = one
-	t.logger.Info("running a command for a workflow", "id", id, "program", task.GetCommand()[0])
+	t.prune()
+	t.logger.Info("running a task", "id", id, "program", task.GetCommand()[0])
 	t.work.Go(func() {
 		defer cancel()
 		t.run(life, task, begun)
@@ -152,7 +157,7 @@ func (t *Tasks) begin(task *agentv1.Task) (*running, *agentv1.TaskResult, error)
 	return one, nil, nil
 }
 
-// run runs the command and writes down what came of it. Where the agent itself ends, nobody knows that.
+// run runs the command and stores its result, unless the agent shuts down first.
 func (t *Tasks) run(ctx context.Context, task *agentv1.Task, result *agentv1.TaskResult) {
 	timeout := defaultTimeout
 	if d := task.GetTimeout().AsDuration(); d > 0 {
@@ -163,7 +168,7 @@ func (t *Tasks) run(ctx context.Context, task *agentv1.Task, result *agentv1.Tas
 		env = append(env, name+"="+value)
 	}
 	slices.Sort(env)
-	out := &end{}
+	out := &tail{}
 	exit, err := t.runner.Stream(ctx, host.Command{
 		Path: task.GetCommand()[0], Args: task.GetCommand()[1:], Stdin: bytes.NewReader(task.GetStdin()), Env: env, Timeout: timeout,
 	}, out, out)
@@ -171,22 +176,24 @@ func (t *Tasks) run(ctx context.Context, task *agentv1.Task, result *agentv1.Tas
 		return
 	}
 	result.State, result.Exit, result.Output, result.Ended = Ended, int32(exit), out.bytes(), timestamppb.Now()
-	if err != nil {
+	if errors.Is(err, context.Canceled) {
+		result.Error = "killed: cancelled or timed out"
+	} else if err != nil {
 		result.Error = err.Error()
 	}
 	result.Files = t.collect(task.GetCollect())
 	if err := t.write(task.GetId(), result); err != nil {
-		t.logger.Error("cannot keep what came of a command", "id", task.GetId(), "error", err)
+		t.logger.Error("cannot store the result of a task", "id", task.GetId(), "error", err)
 	}
 }
 
-// collect reads files as far as there is room for them.
+// collect reads the tails of files, up to maxCollected bytes in total.
 func (t *Tasks) collect(paths []string) []*agentv1.TaskFile {
 	var files []*agentv1.TaskFile
 	room := int64(maxCollected)
 	for _, path := range paths {
 		f := &agentv1.TaskFile{Path: path}
-		data, size, err := t.readEnd(path, room)
+		data, size, err := t.readTail(path, room)
 		if err != nil {
 			f.Error = err.Error()
 		}
@@ -197,9 +204,10 @@ func (t *Tasks) collect(paths []string) []*agentv1.TaskFile {
 	return files
 }
 
-// readEnd reads the end of a file, at most so many bytes.
-func (t *Tasks) readEnd(path string, most int64) ([]byte, int64, error) {
-	f, err := os.Open(filepath.Join(t.host.Root, path))
+// readTail returns at most the last limit bytes of a file, and the file's size.
+func (t *Tasks) readTail(path string, limit int64) ([]byte, int64, error) {
+	// Without O_NONBLOCK, opening a named pipe would wait for a writer.
+	f, err := os.OpenFile(filepath.Join(t.host.Root, path), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -209,12 +217,12 @@ func (t *Tasks) readEnd(path string, most int64) ([]byte, int64, error) {
 		return nil, 0, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, 0, errors.New("is no file")
+		return nil, 0, errors.New("not a regular file")
 	}
-	if _, err := f.Seek(max(0, info.Size()-most), io.SeekStart); err != nil {
+	if _, err := f.Seek(max(0, info.Size()-limit), io.SeekStart); err != nil {
 		return nil, info.Size(), err
 	}
-	data, err := io.ReadAll(io.LimitReader(f, most))
+	data, err := io.ReadAll(io.LimitReader(f, limit))
 	return data, info.Size(), err
 }
 
@@ -238,34 +246,32 @@ func (t *Tasks) write(id string, r *agentv1.TaskResult) error {
 	return t.host.WriteFile(Dir+"/"+id, data, host.Attributes{Mode: 0o600})
 }
 
-// forget removes the oldest tasks above the bound. That it fails costs a little room.
-func (t *Tasks) forget() {
+// prune deletes the oldest results beyond the limits. Errors are ignored: the next task tries again.
+func (t *Tasks) prune() {
 	dir := filepath.Join(t.host.Root, Dir)
-	entries, err := os.ReadDir(dir)
-	if err != nil || len(entries) <= maxKept {
-		return
-	}
-	age := func(e os.DirEntry) time.Time {
-		if info, err := e.Info(); err == nil {
-			return info.ModTime()
+	entries, _ := os.ReadDir(dir)
+	var files []fs.FileInfo
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && t.running[e.Name()] == nil {
+			files = append(files, info)
 		}
-		return time.Time{}
 	}
-	slices.SortFunc(entries, func(a, b os.DirEntry) int { return age(a).Compare(age(b)) })
-	for _, e := range entries[:len(entries)-maxKept] {
-		if t.running[e.Name()] == nil {
-			_ = os.Remove(filepath.Join(dir, e.Name()))
+	slices.SortFunc(files, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+	var size int64
+	for i, f := range files {
+		if size += f.Size(); i >= maxKept || size > maxKeptBytes {
+			_ = os.Remove(filepath.Join(dir, f.Name()))
 		}
 	}
 }
 
-// end keeps the end of what two streams write to it.
-type end struct {
+// tail keeps the last maxOutput bytes written to it. It is safe for concurrent use.
+type tail struct {
 	mu  sync.Mutex
 	buf []byte
 }
 
-func (e *end) Write(p []byte) (int, error) {
+func (e *tail) Write(p []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.buf = append(e.buf, p...)
@@ -275,7 +281,7 @@ func (e *end) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (e *end) bytes() []byte {
+func (e *tail) bytes() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.buf[max(0, len(e.buf)-maxOutput):]

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -85,5 +86,41 @@ func TestCollect(t *testing.T) {
 	}
 	if f := got.GetFiles()[1]; len(f.GetData()) != maxCollected || !strings.HasSuffix(string(f.GetData()), "end") || f.GetSize() != maxCollected+3 {
 		t.Errorf("%d of %d bytes", len(f.GetData()), f.GetSize())
+	}
+}
+
+func TestCancellationOvertakesTheStart(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	if _, err := x.Do(t.Context(), &agentv1.Task{Id: "a", Cancel: true}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := x.Do(t.Context(), shell("a", "echo ran")); err != nil || len(got.GetOutput()) > 0 {
+		t.Errorf("got %v, %v; want the command not to run", got, err)
+	}
+}
+
+func TestCollectDoesNotBlockOnAPipe(t *testing.T) {
+	root := t.TempDir()
+	if err := syscall.Mkfifo(filepath.Join(root, "pipe"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := tasks(t, root).collect([]string{"/pipe"}); got[0].GetError() != "not a regular file" {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestStoredResultsAreBounded(t *testing.T) {
+	root := t.TempDir()
+	x := tasks(t, root)
+	for _, id := range []string{"old", "new"} {
+		if _, err := x.Do(t.Context(), shell(id, "true")); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Truncate(filepath.Join(root, Dir, id), maxKeptBytes+1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if left, err := os.ReadDir(filepath.Join(root, Dir)); err != nil || len(left) != 1 {
+		t.Errorf("left %v, %v; want only the new result", left, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,15 +15,21 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// flow checks the texts of a workflow, of which each sees the steps before it.
+// workflowTemplate matches a workflow's own template values, but not those of other programs, as in docker ps --format '{{.ID}}'.
+var workflowTemplate = regexp.MustCompile(`\{\{-?\s*(\.(Params|Machine|Run|Workflow)|output)\b`)
+
+// flow validates a workflow. A template may refer only to the steps before its own.
 type flow struct {
 	*document
 	data   tmpl.Run
 	before map[string]bool
+	// leaving means that the workflow is triggered by machines that are about to be terminated.
+	leaving bool
 }
 
 func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
 	f := &flow{document: d, data: tmpl.Run{Params: map[string]string{}, Run: "run-1", Workflow: "workflow"}, before: map[string]bool{}}
+	f.leaving = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
 	d.unique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })
 	for i, p := range s.GetParameters() {
 		f.data.Params[p.GetName()] = "1"
@@ -43,14 +50,14 @@ func (f *flow) parameter(path string, p *provisionrv1.WorkflowParameter) {
 		return
 	}
 	if len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), p.GetDefault()) {
-		f.complain(join(path, "default"), "one of "+list(p.GetChoices()), "%s is none of the choices", show(p.GetDefault()))
+		f.complain(join(path, "default"), "one of "+list(p.GetChoices()), "%s is not one of the choices", show(p.GetDefault()))
 	}
 	if _, err := strconv.ParseFloat(p.GetDefault(), 64); p.GetType() == "number" && err != nil {
 		f.complain(join(path, "default"), "", "%s is not a number", show(p.GetDefault()))
 	}
 }
 
-// one sees to it that exactly one of several fields is given.
+// one checks that exactly one of several fields is given.
 func (f *flow) one(path, what string, fields map[string]bool) {
 	var given []string
 	for name, is := range fields {
@@ -63,12 +70,13 @@ func (f *flow) one(path, what string, fields map[string]bool) {
 	case len(given) == 0 && !f.failed[path] && !f.misspelt[path]:
 		f.complain(path, "give one of "+list(slices.Sorted(maps.Keys(fields))), "%s does nothing", what)
 	case len(given) > 1:
-		f.complain(join(path, given[1]), "make two of them", "cannot be given together with %s", given[0])
+		f.complain(join(path, given[1]), "use a separate entry for each", "cannot be given together with %s", given[0])
 	}
 }
 
 func (f *flow) text(path, text string) {
-	_, err := tmpl.Text(text, f.data, func(step string) (string, error) {
+	_, err := tmpl.Text(text, f.data, func(reference string) (string, error) {
+		step, _, _ := strings.Cut(reference, ".")
 		if !f.before[step] {
 			return "", errs.New(errs.Invalid, "there is no step %s before this one", step)
 		}
@@ -84,6 +92,14 @@ func (f *flow) texts(path string, texts []string) {
 	for i, text := range texts {
 		f.text(at(path, i), text)
 	}
+}
+
+// command checks a command whose words are templates.
+func (f *flow) command(path string, words []string) {
+	if len(words) > 0 && !strings.Contains(words[0], "{{") {
+		checkCommand(f.document, path, words)
+	}
+	f.texts(path, words)
 }
 
 func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
@@ -120,7 +136,7 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 
 func (f *flow) machines(path string, m *provisionrv1.MachineWork) {
 	if m.GetPool() == "" && m.GetRole() == "" && len(m.GetLabels()) == 0 && len(m.GetNames()) == 0 {
-		f.complain(path, "give pool, role, labels or names", "no machine is meant")
+		f.complain(path, "give pool, role, labels or names", "selects no machines")
 	}
 	f.text(join(path, "pool"), m.GetPool())
 	f.text(join(path, "role"), m.GetRole())
@@ -128,6 +144,9 @@ func (f *flow) machines(path string, m *provisionrv1.MachineWork) {
 	checkCommand(f.document, join(path, "last"), m.GetLast())
 	if m.GetApprove() != nil && len(m.GetWaves()) == 0 {
 		f.complain(join(path, "approve"), `give waves too, as waves: ["1", "25%"]`, "is asked after the first wave, and there are none")
+	}
+	if f.leaving && len(m.GetWaves()) > 0 {
+		f.complain(join(path, "waves"), "remove waves", "cannot be used with the trigger MachineDraining: the run could wait for a turn until the machine has left")
 	}
 	f.approval(join(path, "approve"), m.GetApprove())
 	for field, steps := range map[string][]*provisionrv1.MachineStep{"steps": m.GetSteps(), "undo": m.GetUndo()} {
@@ -140,12 +159,12 @@ func (f *flow) machines(path string, m *provisionrv1.MachineWork) {
 func (f *flow) machineStep(path string, s *provisionrv1.MachineStep) {
 	command := len(s.GetRun()) > 0 || s.GetScript() != ""
 	f.one(path, "the step", map[string]bool{"run": len(s.GetRun()) > 0, "script": s.GetScript() != "", "wait": s.GetWait() != nil, "action": s.GetAction() != ""})
-	if len(s.GetRun()) > 0 && !strings.Contains(s.GetRun()[0], "{{") {
-		checkCommand(f.document, join(path, "run"), s.GetRun())
+	f.command(join(path, "run"), s.GetRun())
+	if workflowTemplate.MatchString(s.GetScript()) {
+		f.complain(join(path, "script"), "write $PARAM_pool for the parameter pool, and $MACHINE for the machine's name", "is not a template: values are passed as environment variables")
 	}
-	f.texts(join(path, "run"), s.GetRun())
-	if strings.Contains(s.GetScript(), "{{ .") || strings.Contains(s.GetScript(), "{{.") {
-		f.complain(join(path, "script"), "write $PARAM_pool for the parameter pool, and $MACHINE for the machine's name", "is run as it is written: values come as environment variables")
+	for _, variable := range slices.Sorted(maps.Keys(s.GetSecrets())) {
+		f.text(under(join(path, "secrets"), variable), s.GetSecrets()[variable])
 	}
 	if len(s.GetSecrets()) > 0 && !command {
 		f.complain(join(path, "secrets"), "remove it", "only a command has an environment")
@@ -162,11 +181,11 @@ func (f *flow) wait(path string, w *provisionrv1.Wait, onMachine bool) {
 	f.one(path, "it", map[string]bool{"ready": w.GetReady() != nil, "check": w.GetCheck() != nil, "for": w.GetFor() != nil})
 	f.text(join(path, "pool"), w.GetPool())
 	if !onMachine && w.GetFor() == nil && w.GetPool() == "" {
-		f.complain(join(path, "pool"), `as pool: web`, "is missing: it says whose machines are meant")
+		f.complain(join(path, "pool"), `as pool: web`, "is required outside of machines")
 	}
 	if w.GetCheck() != nil {
 		checkQuestion(f.document, join(path, "check"), w.GetCheck())
-		checkCommand(f.document, join(path, "check.command"), w.GetCheck().GetCommand())
+		f.command(join(path, "check.command"), w.GetCheck().GetCommand())
 		checkExpected(f.document, join(path, "check"), w.GetCheck())
 	}
 }
@@ -177,7 +196,7 @@ func (f *flow) approval(path string, a *provisionrv1.Approval) {
 	}
 	f.text(join(path, "message"), a.GetMessage())
 	if n := len(a.GetUsers()); n > 0 && int(a.GetMinimum()) > n {
-		f.complain(join(path, "minimum"), "", "%d cannot answer: only %d users may", a.GetMinimum(), n)
+		f.complain(join(path, "minimum"), "", "is %d, but only %d users are listed", a.GetMinimum(), n)
 	}
 }
 

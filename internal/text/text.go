@@ -1,4 +1,4 @@
-// Package text bounds texts that programs write, for messages and records, and puts words into sentences.
+// Package text bounds texts that programs write, for messages and records.
 package text
 
 import "strings"
@@ -14,10 +14,8 @@ func Clip(s string, most int) string {
 	return strings.ToValidUTF8(s, "?")
 }
 
-// State puts a state into a sentence about something: it succeeded, and it is waiting.
-func State(s string) string {
-	if s == "succeeded" || s == "failed" {
-		return s
-	}
-	return "is " + s
+// LastLine returns the last line of s that is not blank, without surrounding space.
+func LastLine(s string) string {
+	s = strings.TrimSpace(s)
+	return strings.TrimSpace(s[strings.LastIndexByte(s, '\n')+1:])
 }

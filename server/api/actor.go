@@ -2,7 +2,8 @@ package api
 
 import (
 	"context"
-	"strings"
+	"crypto/sha256"
+	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
@@ -11,13 +12,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Actor changes things for runs of workflows, as their starters would by the API.
+// Actor makes the changes of workflow runs through the API's own methods, with their validation and role checks.
 type Actor struct{ base *base }
 
-// Actor returns the one of this API.
+// Actor returns the actor of this API.
 func (a *API) Actor() *Actor { return &Actor{newBase(a.config)} }
 
-// as returns a context of somebody's call, with the rights that he has now.
+// as returns the context of a call by who, limited to the role that the user has now.
 func (a *Actor) as(ctx context.Context, who *provisionrv1.Caller) (context.Context, error) {
 	caller := &provisionrv1.Caller{Name: who.GetName(), Kind: who.GetKind(), Role: who.GetRole()}
 	if who.GetKind() == "user" {
@@ -33,10 +34,9 @@ func (a *Actor) as(ctx context.Context, who *provisionrv1.Caller) (context.Conte
 	return auth.NewContext(ctx, &auth.Session{Caller: caller, Credential: "workflow"}), nil
 }
 
-// requestID fits what the API takes: the ids of orders are longer, and differ in their ends.
+// requestID hashes an operation id, which may be longer than the API accepts.
 func requestID(id string) string {
-	id = strings.ToLower(id)
-	return id[max(0, len(id)-maxRequestID):]
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(id)))
 }
 
 // Scale changes the size of a pool.
@@ -67,7 +67,7 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 	return pools, err
 }
 
-// Remove takes a machine out of its pool, which is smaller by one then.
+// Remove takes a machine out of its pool and shrinks the pool by one.
 func (a *Actor) Remove(ctx context.Context, who *provisionrv1.Caller, id, machine string) error {
 	ctx, err := a.as(ctx, who)
 	if err != nil {

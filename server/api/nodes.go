@@ -17,8 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// nodes answers machines as Rundeck's node source of type url reads them. That takes whatever comes with status 200 for all nodes
-// there are, so anything that is not the whole list has another one. The format is told by the Content-Type alone.
+// nodes serves the machines as a Rundeck node source of type url. Rundeck treats any response with status 200 as the complete
+// inventory, so every failure must have another status. It chooses its parser by the Content-Type alone.
 func (a *API) nodes(w http.ResponseWriter, r *http.Request) {
 	if auth.CallerOf(r.Context()).GetRole() < provisionrv1.Role_ROLE_VIEWER {
 		auth.WriteError(w, errs.New(errs.Denied, "cannot list machines: it needs the role viewer"))
@@ -41,7 +41,7 @@ func (a *API) nodes(w http.ResponseWriter, r *http.Request) {
 	case "", "json":
 		body, err = json.Marshal(list)
 	case "yaml":
-		// JSON is YAML, and leaves no name to be taken for a number.
+		// JSON is valid YAML, and its quotes keep names from being parsed as numbers.
 		kind = "application/yaml"
 		body, err = json.Marshal(list)
 	case "xml":
@@ -67,7 +67,7 @@ func (a *API) nodes(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body)
 }
 
-// node is a machine in Rundeck's words: texts by name.
+// node holds the Rundeck attributes of a machine.
 type node map[string]string
 
 // nodesOf returns the machines that should be running, by their names.
@@ -99,7 +99,7 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 	return all
 }
 
-// account is the one that a person logs in as: the first admin of the pool, else the first that may log in.
+// account returns the login name for a pool's machines: its first admin, else its first user, else root.
 func account(p *provisionrv1.Pool) string {
 	name := "root"
 	for _, u := range p.GetSpec().GetUsers() {

@@ -57,57 +57,74 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 	if err != nil {
 		return nil, err
 	}
-	if run := snapshot.RunWithKey(req.Name, req.Key); req.Key != "" && run != nil && !req.DryRun {
-		return &provisionrv1.RunWorkflowResponse{Run: brief(run)}, nil
+	// The key is also how this call finds the run that it has started.
+	key := cmp.Or(req.Key, "call-"+newID())
+	if run := snapshot.RunWithKey(req.Name, key); run != nil && !req.DryRun {
+		return &provisionrv1.RunWorkflowResponse{Run: runSummary(run)}, nil
 	}
-	view := workflow.View{Snapshot: snapshot, Now: time.Now()}
-	run, err := workflow.Prepare(view, req.Name, req.Parameters, auth.CallerOf(ctx))
+	start, err := workflow.Prepare(snapshot, req.Name, req.Parameters, auth.CallerOf(ctx))
 	if err != nil {
 		return nil, err
 	}
 	if req.DryRun {
-		return &provisionrv1.RunWorkflowResponse{Run: run, Steps: workflow.Describe(view, run)}, nil
+		return &provisionrv1.RunWorkflowResponse{Run: start.Run, Steps: workflow.Describe(start.Run)}, nil
 	}
-	// Without a key of the caller the run is found again by one of its own.
-	run.Key = cmp.Or(req.Key, "call-"+newID())
-	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: &raftlogv1.StartRun{
-		Run: run, Generation: snapshot.Workflow(req.Name).GetMetadata().GetGeneration(),
-	}}})
-	if err != nil && !errs.Is(err, errs.Exists) {
+	start.Run.Key = key
+	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
+	started := err == nil
+	if !started && !errs.Is(err, errs.Exists) {
 		return nil, err
 	}
-	begun := s.State.Read().RunWithKey(req.Name, run.GetKey())
-	if begun == nil {
-		return nil, errs.New(errs.Unavailable, "the run was started, and its record is not here yet").WithHint("`provisionr workflow runs` shows it")
+	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
+		return nil, err
 	}
-	return &provisionrv1.RunWorkflowResponse{Run: brief(begun), Started: err == nil}, nil
+	return &provisionrv1.RunWorkflowResponse{Run: runSummary(snapshot.RunWithKey(req.Name, key)), Started: started}, nil
 }
 
-// brief leaves out of a run what commands printed, and its definition.
-func brief(r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
-	r = withoutData(r)
+// runSummary returns a run without its definition, outputs and results.
+func runSummary(r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	r = runDetails(r, false)
 	r.Spec, r.Selected = nil, nil
-	for _, s := range r.GetSteps() {
-		for _, m := range s.GetMachines() {
-			m.Results = nil
-		}
-	}
 	return r
 }
 
-// withoutData leaves the data of files out of a run.
-func withoutData(r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
-	r = proto.CloneOf(r)
-	for _, s := range r.GetSteps() {
-		for _, m := range s.GetMachines() {
-			for _, c := range m.GetResults() {
-				for _, f := range c.GetFiles() {
-					f.Data = nil
-				}
-			}
+// runDetails returns a run without the contents of collected files, and with outputs and results only if asked.
+func runDetails(r *provisionrv1.WorkflowRun, withOutput bool) *provisionrv1.WorkflowRun {
+	r = state.ShallowCopy(r)
+	r.Steps = editCopies(r.Steps, func(s *provisionrv1.StepRun) {
+		if !withOutput {
+			s.Output = ""
 		}
-	}
+		s.Machines = editCopies(s.Machines, func(m *provisionrv1.MachineRun) {
+			if !withOutput {
+				m.Results = nil
+			}
+			m.Results = editCopies(m.Results, func(c *provisionrv1.CommandResult) {
+				c.Files = editCopies(c.Files, func(f *provisionrv1.CollectedFile) { f.Data = nil })
+			})
+		})
+	})
 	return r
+}
+
+// editCopies returns shallow copies of messages, each changed by edit.
+func editCopies[M proto.Message](messages []M, edit func(M)) []M {
+	copies := make([]M, len(messages))
+	for i, m := range messages {
+		copies[i] = state.ShallowCopy(m)
+		edit(copies[i])
+	}
+	return copies
+}
+
+func runNotFound(name string) error {
+	return errs.New(errs.NotFound, "cannot find run %q", name).
+		WithHint("`provisionr workflow runs` lists runs; the history keeps the last %d, up to %d MiB", state.MaxEndedRuns, state.MaxEndedRunBytes>>20)
+}
+
+// mayOperate reports whether the caller has the role of a run's workflow. Steering the run and reading its output require it.
+func mayOperate(ctx context.Context, run *provisionrv1.WorkflowRun) bool {
+	return auth.CallerOf(ctx).GetRole() >= state.RoleOf(run.GetSpec().GetRole())
 }
 
 func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv1.ListWorkflowRunsRequest) (*provisionrv1.ListWorkflowRunsResponse, error) {
@@ -122,7 +139,7 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 			break
 		}
 		if (req.Workflow == "" || r.GetWorkflow() == req.Workflow) && (!req.Active || r.GetEnded() == nil) {
-			resp.Runs = append(resp.Runs, brief(r))
+			resp.Runs = append(resp.Runs, runSummary(r))
 		}
 	}
 	return resp, nil
@@ -143,15 +160,15 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 		snapshot := s.State.Read()
 		run := snapshot.Run(req.Name)
 		if run == nil {
-			return nil, errs.New(errs.NotFound, "cannot find run %q", req.Name).WithHint("`provisionr workflow runs` lists those that are kept")
+			return nil, runNotFound(req.Name)
 		}
 		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
-			return withoutData(run), nil
+			return runDetails(run, mayOperate(ctx, run)), nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			return withoutData(run), nil
+			return runDetails(run, mayOperate(ctx, run)), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -159,13 +176,9 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 }
 
 func (s *workflowService) GetWorkflowFiles(req *provisionrv1.GetWorkflowFilesRequest, stream grpc.ServerStreamingServer[provisionrv1.WorkflowFile]) error {
-	snapshot, err := s.read(stream.Context(), provisionrv1.Consistency_CONSISTENCY_LEADER)
+	run, err := s.operableRun(stream.Context(), req.Name)
 	if err != nil {
 		return err
-	}
-	run := snapshot.Run(req.Name)
-	if run == nil {
-		return notFound("run", req.Name)
 	}
 	for _, step := range run.GetSteps() {
 		for _, m := range step.GetMachines() {
@@ -181,20 +194,20 @@ func (s *workflowService) GetWorkflowFiles(req *provisionrv1.GetWorkflowFilesReq
 	return nil
 }
 
-// mayRun says whether a caller may steer a run: who may start its workflow may.
-func (s *workflowService) mayRun(ctx context.Context, name string) error {
+// operableRun returns a run if the caller may operate it.
+func (s *workflowService) operableRun(ctx context.Context, name string) (*provisionrv1.WorkflowRun, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	run := snapshot.Run(name)
 	if run == nil {
-		return notFound("run", name)
+		return nil, runNotFound(name)
 	}
-	if least := state.RoleOf(run.GetSpec().GetRole()); auth.CallerOf(ctx).GetRole() < least {
-		return errs.New(errs.Denied, "cannot change run %s: it takes the role %s", name, state.RoleName(least))
+	if !mayOperate(ctx, run) {
+		return nil, errs.New(errs.Denied, "run %s requires the role %s", name, state.RoleName(state.RoleOf(run.GetSpec().GetRole())))
 	}
-	return nil
+	return run, nil
 }
 
 func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.AnswerApprovalRequest) (*provisionrv1.WorkflowRun, error) {
@@ -208,11 +221,11 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 	if err != nil {
 		return nil, err
 	}
-	return brief(s.State.Read().Run(req.Name)), nil
+	return runSummary(s.State.Read().Run(req.Name)), nil
 }
 
 func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv1.SteerWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
-	if err := s.mayRun(ctx, req.Name); err != nil {
+	if _, err := s.operableRun(ctx, req.Name); err != nil {
 		return nil, err
 	}
 	_, err := s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{
@@ -221,5 +234,5 @@ func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv
 	if err != nil {
 		return nil, err
 	}
-	return brief(s.State.Read().Run(req.Name)), nil
+	return runSummary(s.State.Read().Run(req.Name)), nil
 }

@@ -43,6 +43,13 @@ func TestWorkflowsOverREST(t *testing.T) {
 	if !first.GetStarted() || second.GetStarted() || first.GetRun().GetMetadata().GetName() != "patch-1" || second.GetRun().GetMetadata().GetName() != "patch-1" {
 		t.Errorf("one key started %v and %v", first, second)
 	}
+	const alert = `{"status": "firing", "dryRun": true}`
+	if _, data := c.request(client, http.MethodPost, "/v1/workflows/patch:webhook", alert); !strings.Contains(string(data), `"patch-2"`) {
+		t.Errorf("a webhook must ignore its body: %s", data)
+	}
+	if _, data := c.request(client, http.MethodPost, "/v1/workflows/patch:webhook?parameters[colour]=red", alert); !strings.Contains(string(data), "no parameter") {
+		t.Errorf("a webhook must read parameters from its query: %s", data)
+	}
 	if code, _ := c.request(client, http.MethodPost, "/v1/workflow-runs/patch-1:answer", `{"approve": true}`); code != http.StatusConflict {
 		t.Errorf("an answer to nothing: %d", code)
 	}

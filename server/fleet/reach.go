@@ -14,6 +14,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// HasSession reports whether any member is known to have a session with the machine's agent.
+func (f *Fleet) HasSession(machineID string) bool {
+	_, err := f.holder(machineID)
+	return err == nil
+}
+
 // Exec runs a command on a machine through whichever member has its session.
 func (f *Fleet) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
 	holder, err := f.holder(machineID)

@@ -228,6 +228,9 @@ func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
 	if turn == nil || !proto.Equal(turn.GetSince(), c.GetSince()) {
 		return errs.New(errs.Conflict, "machine %s does not have that turn any more", m.GetSpec().GetSlot())
 	}
+	if w := a.Works()[c.GetId()]; w.Running() && w.Action == "" {
+		return errs.New(errs.Conflict, "run %s is using the turn of machine %s", w.Run.GetMetadata().GetName(), m.GetSpec().GetSlot())
+	}
 	m.Status.Turn = nil
 	a.Put(m)
 	took := a.now.AsTime().Sub(turn.GetSince().AsTime()).Round(time.Second)

@@ -1,6 +1,6 @@
-// Package notify tells people that a rollout needs one of them: it was halted, or waits for a yes.
+// Package notify sends notifications to webhooks and mail addresses: about rollouts that are halted or need approval, and for
+// workflow runs.
 //
-// The leader tells each such state once. That it was told is an event of the cluster, written after the target has taken it: a new
-// leader does not repeat it, and a crash in between repeats it rather than losing it. A target that does not answer is tried again,
-// at most [attempts] times; that this failed is an event too.
+// Delivery is at least once. The leader records an event after a target has accepted a rollout's notification, so a new leader does not
+// repeat it, and a crash in between repeats it rather than losing it. A target that fails is tried five times; giving up is an event too.
 package notify

@@ -3,9 +3,11 @@ package notify
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -19,8 +21,8 @@ const (
 	retryAfter = 10 * time.Second
 	// sendTimeout bounds one attempt.
 	sendTimeout = 15 * time.Second
-	// look is how long the state may change before it is looked at again.
-	look = time.Second
+	// checkInterval is the least time between two checks of the state.
+	checkInterval = time.Second
 )
 
 // Reasons of the events.
@@ -29,7 +31,7 @@ const (
 	failed = "NoticeFailed"
 )
 
-// Notice is what a target is told.
+// Notice is one notification.
 type Notice struct {
 	Cluster, Pool string
 	Generation    uint64
@@ -39,14 +41,14 @@ type Notice struct {
 	// Next says what happens by itself; Remedies are commands with their effects.
 	Next     string
 	Remedies []*provisionrv1.Remedy
-	// Subject and Words are all that a notice says that is about something else than a rollout.
-	Subject, Words string
+	// Subject and Message replace the fields above, except Cluster, in a notice that is not about a rollout.
+	Subject, Message string
 }
 
-// Text is the notice in words.
+// Text renders the notice for people.
 func (n Notice) Text() string {
-	if n.Words != "" {
-		return n.Cluster + ": " + strings.TrimSpace(n.Words) + "\n"
+	if n.Message != "" {
+		return n.Cluster + ": " + strings.TrimSpace(n.Message) + "\n"
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: generation %d of pool %s is %s: %s\n", n.Cluster, n.Generation, n.Pool, n.State, n.Reason)
@@ -59,39 +61,39 @@ func (n Notice) Text() string {
 	return b.String()
 }
 
-// Target takes notices.
+// Target receives notices.
 type Target interface {
 	Send(ctx context.Context, n Notice) error
-	// String names the target without what is secret of it.
+	// String names the target without its credentials.
 	String() string
 }
 
 // Config of a Notifier. All fields are required.
 type Config struct {
 	Store *state.Store
-	// Target is told. Others have notifiers of their own, so that one that does not answer holds up nobody else.
+	// Target has a Notifier of its own, so that a slow target does not delay others.
 	Target Target
-	// Rollouts says how far each pool is.
+	// Rollouts returns the rollout status of every pool.
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
-	// Commit has a command applied.
+	// Commit applies a command.
 	Commit func(ctx context.Context, command *raftlogv1.Command) error
 	Logger *slog.Logger
 }
 
-// Notifier tells one target of rollouts that need a person.
+// Notifier notifies one target of rollouts that need a person.
 type Notifier struct{ config Config }
 
 // New makes a Notifier.
 func New(c Config) *Notifier { return &Notifier{c} }
 
-// Run tells what there is to tell until ctx ends. Only the leader may.
+// Run sends notices until ctx ends. Only the leader may call it.
 func (n *Notifier) Run(ctx context.Context) error {
 	for {
 		changed := n.config.Store.Watch(state.TablePools, state.TableMachines)
 		snapshot := n.config.Store.Read()
 		for _, r := range n.config.Rollouts(snapshot) {
 			if needsPerson(r) {
-				n.tell(ctx, snapshot, r)
+				n.notify(ctx, snapshot, r)
 			}
 		}
 		select {
@@ -100,27 +102,27 @@ func (n *Notifier) Run(ctx context.Context) error {
 			return ctx.Err()
 		}
 		select {
-		case <-time.After(look):
+		case <-time.After(checkInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// needsPerson says whether a rollout goes on only when somebody does something that nobody has done on purpose.
+// needsPerson reports whether a rollout has stopped for a decision. A manual pause does not count.
 func needsPerson(r *provisionrv1.RolloutStatus) bool {
 	return r.GetState() == "halted" || r.GetState() == "waiting" && r.GetAsks()
 }
 
-// tell tells the target, unless it was told.
-func (n *Notifier) tell(ctx context.Context, snapshot *state.Snapshot, r *provisionrv1.RolloutStatus) {
+// notify sends the notice for a rollout, unless that was already done.
+func (n *Notifier) notify(ctx context.Context, snapshot *state.Snapshot, r *provisionrv1.RolloutStatus) {
 	t := n.config.Target
 	message := fmt.Sprintf("%s: generation %d is %s", t, r.GetGeneration(), r.GetState())
-	if told(snapshot, r, message) {
+	if notified(snapshot, r, message) {
 		return
 	}
 	reason := sent
-	err := try(ctx, t, Notice{
+	err := deliver(ctx, t, Notice{
 		Cluster: cmp.Or(snapshot.Cluster().GetName(), "provisionr"), Pool: r.GetPool(), Generation: r.GetGeneration(),
 		State: r.GetState(), Reason: r.GetReason(), Next: r.GetNext(), Remedies: r.GetRemedies(),
 	})
@@ -129,29 +131,39 @@ func (n *Notifier) tell(ctx context.Context, snapshot *state.Snapshot, r *provis
 	}
 	if err != nil {
 		reason = failed
-		n.config.Logger.Warn("cannot tell of a rollout", "target", t.String(), "pool", r.GetPool(), "err", err)
+		n.config.Logger.Warn("cannot send a notification", "target", t.String(), "pool", r.GetPool(), "err", err)
 	}
 	err = n.config.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
 		Event: &provisionrv1.Event{Reason: reason, Message: message, Warning: reason == failed, Pool: r.GetPool()},
 	}}})
 	if err != nil && ctx.Err() == nil {
-		n.config.Logger.Warn("cannot record that a target was told of a rollout; it may be told again", "target", t.String(), "err", err)
+		n.config.Logger.Warn("cannot record a notification; it may be sent again", "target", t.String(), "err", err)
 	}
 }
 
-// told says whether a target was told already, since the rollout came into its state.
-func told(snapshot *state.Snapshot, r *provisionrv1.RolloutStatus, message string) bool {
-	found := false
+// notified reports whether the notice was sent, or given up, since the rollout entered its state.
+func notified(snapshot *state.Snapshot, r *provisionrv1.RolloutStatus, message string) bool {
 	for e := range snapshot.Events(0) {
 		if e.GetPool() == r.GetPool() && (e.GetReason() == sent || e.GetReason() == failed) && e.GetMessage() == message &&
 			!e.GetTime().AsTime().Before(r.GetStateSince().AsTime()) {
-			found = true
+			return true
 		}
 	}
-	return found
+	return false
 }
 
-func try(ctx context.Context, t Target, n Notice) error {
+// Broadcast sends a notice to all targets concurrently, with retries, and returns the errors of those that never accepted it.
+func Broadcast(ctx context.Context, targets []Target, n Notice) error {
+	failures := make([]error, len(targets))
+	var sending sync.WaitGroup
+	for i, t := range targets {
+		sending.Go(func() { failures[i] = deliver(ctx, t, n) })
+	}
+	sending.Wait()
+	return errors.Join(failures...)
+}
+
+func deliver(ctx context.Context, t Target, n Notice) error {
 	var err error
 	wait := retryAfter
 	for i := range attempts {

@@ -147,3 +147,12 @@ func TestParse(t *testing.T) {
 		}
 	}
 }
+
+func TestBroadcastRetriesEachTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dead, flaky := &target{failing: attempts}, &target{failing: 2}
+		if err := Broadcast(t.Context(), []Target{dead, flaky}, Notice{Message: "hello"}); err == nil || flaky.told != 1 {
+			t.Errorf("got %v and %d deliveries; want the dead target's error and 1", err, flaky.told)
+		}
+	})
+}

@@ -57,7 +57,7 @@ const (
 	Undo Op = "undo"
 	// Examine asks a pool's machines its checks: Pool.
 	Examine Op = "examine"
-	// Leave runs the command before a machine goes: Pool, Machine.
+	// Leave runs the command before a machine goes: Pool, Machine, Since, Deadline.
 	Leave Op = "leave"
 	// UpgradeAgent has an agent take the place of itself by the program that the servers have: Pool, Machine.
 	UpgradeAgent Op = "upgrade agent"

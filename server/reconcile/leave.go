@@ -1,11 +1,16 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -19,6 +24,8 @@ const (
 	defaultTTL = 30
 	// defaultLeaveWithin bounds the command that runs before a machine goes.
 	defaultLeaveWithin = 5 * time.Minute
+	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
+	maxLeaveOutput = 255
 )
 
 // leaves says whether machines of a pool are given time before they go: clients may have found them by a name that they share, or
@@ -56,7 +63,8 @@ func (b *budget) parts(m *provisionrv1.Machine) bool {
 func (p *planner) left(b *budget, m *provisionrv1.Machine, since time.Time) bool {
 	done, ask := p.hasLeft(b, m, since)
 	if ask {
-		p.add(Action{Op: Leave, Pool: b.pool.GetMetadata().GetName(), Machine: m.GetMetadata().GetName()})
+		deadline := p.cachesExpire(m, since).Add(leaveWithin(b.pool.GetSpec().GetRollout()))
+		p.add(Action{Op: Leave, Pool: b.pool.GetMetadata().GetName(), Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
 	}
 	return done
 }
@@ -64,26 +72,28 @@ func (p *planner) left(b *budget, m *provisionrv1.Machine, since time.Time) bool
 // hasLeft says whether a machine that has been on its way out since a moment may go: clients do not remember it any more, and its
 // command is over, or took too long; so are the workflows that run before it goes. Else it may be time to ask for that.
 func (p *planner) hasLeft(b *budget, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
-	ttl := p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl()
-	if ttl == 0 {
-		ttl = defaultTTL
-	}
-	forgotten := since.Add(min(time.Duration(ttl)*time.Second, maxDrain))
+	forgotten := p.cachesExpire(m, since)
 	if !p.due(forgotten) {
 		return false, false
 	}
 	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
 	if m.GetStatus().GetPhase() == draining && !p.due(forgotten.Add(leaveWithin(policy))) {
 		for _, workflow := range p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName()) {
-			if p.Snapshot.RunWithKey(workflow, state.LeavingKey(id, since)).GetState() != "succeeded" {
+			if p.Snapshot.RunWithKey(workflow, state.LeavingKey(id, since)).GetState() != runstate.Succeeded {
 				return false, false
 			}
 		}
 	}
-	if len(policy.GetBeforeLeaving()) == 0 || p.Left[id].After(since) || !p.Presence[id].Connected || p.due(forgotten.Add(leaveWithin(policy))) {
+	if len(policy.GetBeforeLeaving()) == 0 || p.Left[id].After(since) || p.due(forgotten.Add(leaveWithin(policy))) {
 		return true, false
 	}
 	return false, true
+}
+
+// cachesExpire returns when the last cached DNS answer expires for a machine that left its pool's names at since.
+func (p *planner) cachesExpire(m *provisionrv1.Machine, since time.Time) time.Time {
+	ttl := cmp.Or(p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl(), defaultTTL)
+	return since.Add(min(time.Duration(ttl)*time.Second, maxDrain))
 }
 
 func leaveWithin(policy *provisionrv1.RolloutPolicy) time.Duration {
@@ -100,15 +110,36 @@ func (c caller) leave(ctx context.Context, a Action) result {
 	if c.Agents == nil || len(policy.GetBeforeLeaving()) == 0 {
 		return result{}
 	}
-	within := leaveWithin(policy)
-	asked, cancel := context.WithTimeout(ctx, within+askTimeout)
-	defer cancel()
-	_, err := c.Agents.Ask(asked, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
-		Leave: policy.GetBeforeLeaving(), LeaveWithin: durationpb.New(within),
-	}}})
-	event := &provisionrv1.Event{Reason: "MachineLeft", Pool: a.Pool, Machine: a.Machine, Slot: slot, Message: slot + " has left its work"}
-	if err != nil {
-		event.Reason, event.Warning, event.Message = "LeaveFailed", true, "the command before "+slot+" leaves has failed, and it goes all the same: "+err.Error()
+	event := &provisionrv1.Event{Reason: "MachineLeft", Pool: a.Pool, Machine: a.Machine, Slot: slot, Message: "beforeLeaving succeeded on " + slot}
+	if failure := c.runBeforeLeaving(ctx, a, policy.GetBeforeLeaving()); failure != "" {
+		event.Reason, event.Warning, event.Message = "LeaveFailed", true, "beforeLeaving failed on "+slot+", which leaves anyway: "+failure
+	}
+	if ctx.Err() != nil { // The next leader collects the result.
+		return result{err: ctx.Err()}
 	}
 	return result{err: c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: event}}})}
+}
+
+// runBeforeLeaving returns why the command failed, or "". It runs as a task of the agent, so a broken session or a new leader neither
+// kills nor repeats it.
+func (c caller) runBeforeLeaving(ctx context.Context, a Action, command []string) (failure string) {
+	ctx, cancel := context.WithDeadline(ctx, a.Deadline)
+	defer cancel()
+	for {
+		remaining := durationpb.New(time.Until(a.Deadline))
+		task := &agentv1.Task{Id: state.LeavingKey(a.Machine, a.Since.AsTime()), Command: command, Timeout: remaining, Wait: remaining}
+		answer, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: task}})
+		switch r := answer.GetTask(); {
+		case err != nil, r.GetState() == runstate.Running:
+		case r.GetError() == "" && r.GetExit() != 0:
+			return fmt.Sprintf("exit %d: %s", r.GetExit(), text.Clip(text.LastLine(string(r.GetOutput())), maxLeaveOutput))
+		default:
+			return r.GetError()
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return fmt.Sprintf("no result within rollout.leaveWithin: %v", cmp.Or(err, ctx.Err()))
+		}
+	}
 }

@@ -1,13 +1,28 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Limits of workflow runs.
+const (
+	// MaxActiveRuns bounds the active runs that have no parent. A child takes its parent's place: if it had to wait for one of its
+	// own, a full set of parents would deadlock.
+	MaxActiveRuns = 200
+	// MaxEndedRuns and MaxEndedRunBytes bound the history.
+	MaxEndedRuns     = 1000
+	MaxEndedRunBytes = 128 << 20
 )
 
 // Workflow returns the workflow, or nil.
@@ -40,19 +55,46 @@ func (s *Snapshot) RunWithKey(workflow, k string) *provisionrv1.WorkflowRun {
 	return first[*provisionrv1.WorkflowRun](s, TableRuns, "key", key(workflow, k))
 }
 
-// Work is what a run does on a machine, or waits to do.
-type Work struct {
-	Run *provisionrv1.WorkflowRun
-	// Step is the one at work, Machine what it has of the machine.
-	Step    *provisionrv1.StepRun
-	Machine *provisionrv1.MachineRun
-	// Action is reboot or replace where that is to be done now, else empty.
-	Action string
-	// Settles says that the machine has done its part, and is only to be proven again.
-	Settles bool
+// RunLimitReached reports whether [MaxActiveRuns] runs without a parent are active.
+func (s *Snapshot) RunLimitReached() bool {
+	n := 0
+	for r := range s.ActiveRuns() {
+		if r.GetParent() == "" {
+			n++
+		}
+	}
+	return n >= MaxActiveRuns
 }
 
-// MachineSteps returns what the machines of a step do.
+// ShallowCopy returns a message whose fields may be assigned. Its submessages, lists and maps are shared with m and must not be
+// modified. Runs hold megabytes of results, which makes proto.Clone too expensive for each of their changes.
+func ShallowCopy[M proto.Message](m M) M {
+	c := m.ProtoReflect().New()
+	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		c.Set(f, v)
+		return true
+	})
+	return c.Interface().(M)
+}
+
+// CurrentStep returns the step that a run began last, or nil.
+func CurrentStep(r *provisionrv1.WorkflowRun) *provisionrv1.StepRun {
+	if n := len(r.GetSteps()); n > 0 {
+		return r.GetSteps()[n-1]
+	}
+	return nil
+}
+
+// Blocked reports whether a failure or an unknown result has paused a run, so that a person must retry, skip or cancel.
+func Blocked(r *provisionrv1.WorkflowRun) bool {
+	s := CurrentStep(r)
+	if r.GetState() != runstate.Paused || r.GetOutcome() != "" {
+		return false
+	}
+	return s.GetState() == runstate.Unknown || s.GetState() == runstate.Failed && r.GetSpec().GetSteps()[s.GetStep()].GetOnFailure() == "pause"
+}
+
+// MachineSteps returns what each machine of a step does.
 func MachineSteps(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) []*provisionrv1.MachineStep {
 	work := r.GetSpec().GetSteps()[s.GetStep()].GetMachines()
 	if s.GetUndoes() {
@@ -61,31 +103,47 @@ func MachineSteps(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) []*provi
 	return work.GetSteps()
 }
 
-// InTurns says whether the machines of a step have turns.
+// InTurns reports whether the machines of a step need a turn from their pool's disruption budget.
 func InTurns(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) bool {
 	return len(r.GetSpec().GetSteps()[s.GetStep()].GetMachines().GetWaves()) > 0
 }
 
-// Works returns, by the ids of machines, what runs want to interrupt: a machine is out of service from its turn until its part of a
-// step is done. Of two runs that want the same machine the first by name has it.
+// NeedsReboot reports whether a step asks for a reboot of m.
+func NeedsReboot(s *provisionrv1.MachineStep, m *provisionrv1.Machine) bool {
+	return s.GetAction() == "reboot" || s.GetAction() == "reboot-if-needed" && m.GetStatus().GetFacts().GetRebootRequired() != ""
+}
+
+// Work is a run's claim on a machine, for which the reconciler grants a turn.
+type Work struct {
+	Run     *provisionrv1.WorkflowRun
+	Step    *provisionrv1.StepRun
+	Machine *provisionrv1.MachineRun
+	// Action is "reboot" or "replace" if the reconciler is to do that now; otherwise empty.
+	Action string
+	// Settles means that the run has finished with the machine, whose turn may end once it is healthy.
+	Settles bool
+}
+
+// Running reports whether the run is executing a step on the machine.
+func (w Work) Running() bool { return w.Machine.GetState() == runstate.Running }
+
+// Works returns the claims of active runs by machine id. If several want a machine, the one that has started on it keeps it;
+// otherwise the first by name gets it.
 func (s *Snapshot) Works() map[string]Work {
 	works := map[string]Work{}
 	for r := range s.ActiveRuns() {
-		if len(r.GetSteps()) == 0 {
-			continue
-		}
-		step := r.GetSteps()[len(r.GetSteps())-1]
-		turns, steps := InTurns(r, step), MachineSteps(r, step)
+		step := CurrentStep(r)
 		for _, m := range step.GetMachines() {
-			w := Work{Run: r, Step: step, Machine: m, Settles: m.GetState() == "settling"}
-			switch {
-			case m.GetState() == "running" && int(m.GetStep()) < len(steps):
-				w.Action = s.interrupts(steps[m.GetStep()].GetAction(), m.GetId())
-			case m.GetState() == "running", w.Settles, m.GetState() == "waiting" && r.GetState() != "paused":
-			default:
+			w := Work{Run: r, Step: step, Machine: m, Settles: m.GetState() == runstate.Settling}
+			waits := m.GetState() == runstate.Waiting && r.GetState() != runstate.Paused
+			if !w.Running() && !w.Settles && !waits {
 				continue
 			}
-			if _, taken := works[m.GetId()]; !taken && (turns || w.Action != "") {
+			if w.Action = s.disruption(w); w.Action == "" && !InTurns(r, step) {
+				continue
+			}
+			other, taken := works[m.GetId()]
+			if !taken || !waits && other.Machine.GetState() == runstate.Waiting {
 				works[m.GetId()] = w
 			}
 		}
@@ -93,60 +151,72 @@ func (s *Snapshot) Works() map[string]Work {
 	return works
 }
 
-// interrupts returns what an action of a step asks of the leader, if it does.
-func (s *Snapshot) interrupts(action, machine string) string {
-	switch action {
-	case "reboot-if-needed":
-		if s.Machine(machine).GetStatus().GetFacts().GetRebootRequired() != "" {
-			return "reboot"
-		}
-	case "reboot", "replace":
-		return action
+// disruption returns the Action of w.
+func (s *Snapshot) disruption(w Work) string {
+	switch steps, i := MachineSteps(w.Run, w.Step), int(w.Machine.GetStep()); {
+	case !w.Running() || i >= len(steps):
+	case steps[i].GetAction() == "replace":
+		return "replace"
+	case NeedsReboot(steps[i], s.Machine(w.Machine.GetId())):
+		return "reboot"
 	}
 	return ""
 }
 
-// Draining is the reason of the event that a machine begins to leave. Triggers that want it start runs before the machine goes.
-const Draining = "MachineDraining"
+// Reasons of events that are special to triggers.
+const (
+	// Draining means that a machine begins to leave. It stays until the runs that this triggers have succeeded or its time is up.
+	Draining = "MachineDraining"
+	// TriggerMissed means that a trigger started no run. It triggers nothing itself, which could loop.
+	TriggerMissed = "TriggerMissed"
+)
 
-// BeforeLeaving returns the workflows that run before a machine of a pool goes.
+// Triggers reports whether t fires for an event with this reason and pool. PoolReady is the triggers' name for RolloutDone.
+func Triggers(t *provisionrv1.WorkflowTrigger, reason, pool string) bool {
+	if t.GetEvent() == "" || reason == TriggerMissed || t.GetPool() != "" && t.GetPool() != pool {
+		return false
+	}
+	return t.GetEvent() == reason || t.GetEvent() == "PoolReady" && reason == "RolloutDone"
+}
+
+// BeforeLeaving returns the workflows that run before a machine of the pool is terminated.
 func (s *Snapshot) BeforeLeaving(pool string) []string {
 	var names []string
 	for w := range s.Workflows() {
-		for _, t := range w.GetSpec().GetTriggers() {
-			if t.GetEvent() == Draining && (t.GetPool() == "" || t.GetPool() == pool) {
-				names = append(names, w.GetMetadata().GetName())
-				break
-			}
+		if slices.ContainsFunc(w.GetSpec().GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return Triggers(t, Draining, pool) }) {
+			names = append(names, w.GetMetadata().GetName())
 		}
 	}
 	return names
 }
 
-// LeavingKey is the key of the run that is started when a machine begins to leave.
+// LeavingKey identifies the runs and the beforeLeaving task of a machine that began to leave at a time.
 func LeavingKey(machine string, since time.Time) string {
 	return fmt.Sprintf("leaving-%s-%d", machine, since.Unix())
 }
 
-// RoleOf is the role that a workflow or an approval asks for.
+// RoleOf applies the default, operator, to the role of a workflow or an approval.
 func RoleOf(r provisionrv1.Role) provisionrv1.Role { return max(r, provisionrv1.Role_ROLE_OPERATOR) }
 
-// MayAnswer says why a person may not answer an approval of a run; it is empty where he may.
-func MayAnswer(r *provisionrv1.WorkflowRun, a *provisionrv1.Approval, c *provisionrv1.Caller) string {
-	switch {
+// Quorum returns how many people must approve.
+func Quorum(a *provisionrv1.Approval) int { return max(1, int(a.GetMinimum())) }
+
+// MayAnswer returns why a caller may not answer an approval of a run, or nil.
+func MayAnswer(r *provisionrv1.WorkflowRun, a *provisionrv1.Approval, c *provisionrv1.Caller) error {
+	switch starter := r.GetStarter(); {
 	case c.GetKind() != "user":
-		return "only people answer"
+		return errors.New("only users can")
 	case c.GetRole() < RoleOf(a.GetRole()):
-		return "it takes the role " + RoleName(RoleOf(a.GetRole()))
-	case a.GetNotStarter() && c.GetName() == r.GetStarter().GetName():
-		return "who started the run may not approve it"
+		return fmt.Errorf("it requires the role %s", RoleName(RoleOf(a.GetRole())))
+	case a.GetNotStarter() && c.GetKind() == starter.GetKind() && c.GetName() == starter.GetName():
+		return errors.New("it requires someone other than the starter")
 	case len(a.GetUsers()) > 0 && !slices.Contains(a.GetUsers(), c.GetName()):
-		return "it is for " + strings.Join(a.GetUsers(), ", ")
+		return fmt.Errorf("it requires one of %s", strings.Join(a.GetUsers(), ", "))
 	}
-	return ""
+	return nil
 }
 
-// RoleName is a role as manifests write it.
+// RoleName returns a role as manifests write it.
 func RoleName(r provisionrv1.Role) string {
 	return strings.ToLower(strings.TrimPrefix(r.String(), "ROLE_"))
 }

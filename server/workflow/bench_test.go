@@ -1,56 +1,65 @@
 package workflow
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// BenchmarkStart starts and cancels a run beside none, and beside 1,000 that have ended after 100 steps each.
-func BenchmarkStart(b *testing.B) {
-	for _, runs := range []int{0, 1000} {
-		b.Run(fmt.Sprint(runs), func(b *testing.B) {
-			w := newWorld(b, 1)
-			w.install(restart)
-			tx := w.store.Begin()
-			for i := range runs {
-				r := &provisionrv1.WorkflowRun{
-					Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("old-%d", i)}, Workflow: "old", State: Succeeded,
-					Started: timestamppb.New(time.Unix(int64(i), 0)), Ended: timestamppb.New(time.Unix(int64(i)+1, 0)),
-				}
-				for s := range 100 {
-					r.Steps = append(r.Steps, &provisionrv1.StepRun{Step: uint32(s), Name: "step", State: Succeeded, Output: "done"})
-				}
-				tx.Put(r)
-			}
-			if err := tx.Commit(); err != nil {
-				b.Fatal(err)
-			}
-			w.store.Publish()
-			for i := 0; b.Loop(); i++ {
-				if err := w.start("restart", nil); err != nil {
-					b.Fatal(err)
-				}
-				name := fmt.Sprintf("restart-%d", i+1)
-				for w.store.Read().Run(name).GetEnded() == nil {
-					run := w.store.Read().Run(name)
-					if run.GetOutcome() == "" {
-						if err := w.commit(ann, "", &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{Run: name, Action: "cancel"}}}); err != nil {
-							b.Fatal(err)
-						}
-						continue
-					}
-					change := Next(View{Snapshot: w.store.Read(), Now: time.Now()}, run).Change
-					if err := w.commit(nil, "", &raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: change}}); err != nil {
-						b.Fatal(err)
-					}
-				}
-			}
+// fillHistory adds runs that have ended just now.
+func fillHistory(t testing.TB, store *state.Store, runs, steps int) {
+	tx := store.Begin()
+	for i := range runs {
+		tx.Put(&provisionrv1.WorkflowRun{
+			Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("old-%d", i)}, Workflow: "old", State: runstate.Succeeded, Started: timestamppb.Now(), Ended: timestamppb.Now(),
+			Steps: slices.Repeat([]*provisionrv1.StepRun{{Name: "step", State: runstate.Succeeded, Output: "done"}}, steps),
 		})
 	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+}
+
+// BenchmarkStart alternates between starting a run with an empty history and with 1,000 runs of 100 steps, and compares the medians.
+func BenchmarkStart(b *testing.B) {
+	var worlds [2]*world
+	for i := range worlds {
+		worlds[i] = &world{World: reconciletest.New(b, reconciletest.Config{})}
+		if err := worlds[i].apply(nil, manifest("flow", `steps: [{name: a, tell: hello}]`)); err != nil {
+			b.Fatal(err)
+		}
+	}
+	fillHistory(b, worlds[1].Store(), 1000, 100)
+	var times [2][]time.Duration
+	for n := 1; b.Loop(); n++ {
+		for i, w := range worlds {
+			began := time.Now()
+			err := w.start("flow", nil)
+			times[i] = append(times[i], time.Since(began))
+			tx := w.Store().Begin()
+			tx.Delete(w.Read().Run(fmt.Sprint("flow-", n))) // The history must keep its size.
+			if err := errors.Join(err, tx.Commit()); err != nil {
+				b.Fatal(err)
+			}
+			w.Store().Publish()
+		}
+	}
+	median := func(d []time.Duration) float64 { return float64(slices.Sorted(slices.Values(d))[len(d)/2]) }
+	const goal = 1.1
+	ratio, verdict := median(times[1])/median(times[0]), "ok"
+	if ratio > goal {
+		verdict = "short"
+	}
+	b.ReportMetric(median(times[1]), "ns/op")
+	fmt.Printf("RESULT workflow_start_ratio %.2f x goal %.1f %s\n", ratio, goal, verdict)
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/provisionr/provisionr/server/change"
 )
 
-// Describe says what each step of a run that is to begin would do, with the machines of each wave.
-func Describe(v View, run *provisionrv1.WorkflowRun) []string {
-	p := &planner{View: v, run: run}
+// Describe returns one line for each step of a prepared run, with the machines of each wave.
+func Describe(run *provisionrv1.WorkflowRun) []string {
+	p := &planner{run: run}
 	var lines []string
 	for i := range run.GetSpec().GetSteps() {
 		lines = append(lines, p.describe(uint32(i)))
@@ -18,33 +18,33 @@ func Describe(v View, run *provisionrv1.WorkflowRun) []string {
 	return lines
 }
 
-// describe is one line about a step.
-func (p *planner) describe(i uint32) string {
-	s := p.run.GetSpec().GetSteps()[i]
-	// A text that depends on what is not known yet is shown as it is written.
-	text := func(template string) string {
-		if out, err := p.text(template, nil); err == nil {
-			return out
-		}
-		return template
+// preview renders a template, or returns it unchanged if it depends on a machine or on a step that has not run.
+func (p *planner) preview(template string) string {
+	r := p.renderer(nil)
+	if out := r.text(template); r.err == nil && !strings.Contains(template, ".Machine") {
+		return out
 	}
-	what := ""
+	return template
+}
+
+func (p *planner) describe(index uint32) string {
+	s := p.run.GetSpec().GetSteps()[index]
+	var what string
 	switch {
 	case s.GetMachines() != nil:
-		what = p.waves(i, s.GetMachines(), text)
+		what = p.describeCommands(s.GetMachines()) + ", " + p.describeWaves(index, s.GetMachines())
+	case s.GetWait().GetFor() != nil:
+		what = "waits for " + s.GetWait().GetFor().AsDuration().String()
 	case s.GetWait() != nil:
-		what = "waits"
-		if pool := text(s.GetWait().GetPool()); pool != "" {
-			what += " for pool " + pool
-		}
+		what = "waits for pool " + p.preview(s.GetWait().GetPool())
 	case s.GetApprove() != nil:
-		what = "asks: " + text(s.GetApprove().GetMessage())
+		what = joinReasons("asks for approval", p.preview(s.GetApprove().GetMessage()))
 	case s.GetTell() != "":
-		what = "tells: " + text(s.GetTell())
+		what = "notifies: " + p.preview(s.GetTell())
 	case s.GetCall() != nil:
 		what = "calls " + s.GetCall().GetUrl()
 	case s.GetScale() != nil:
-		what = fmt.Sprintf("scales pool %s to %s", text(s.GetScale().GetPool()), text(s.GetScale().GetSize()))
+		what = fmt.Sprintf("scales pool %s to %s", p.preview(s.GetScale().GetPool()), p.preview(s.GetScale().GetSize()))
 	case s.GetApply() != "":
 		what = "applies a manifest"
 	case s.GetWorkflow() != nil:
@@ -53,48 +53,66 @@ func (p *planner) describe(i uint32) string {
 		what = "runs job " + s.GetRundeck().GetJob() + " at " + s.GetRundeck().GetUrl()
 	}
 	if s.GetIf() != "" {
-		what += ", if " + text(s.GetIf())
+		what += ", if " + p.preview(s.GetIf())
 	}
 	return s.GetName() + ": " + what
 }
 
-// waves says what machines do, and in which waves.
-func (p *planner) waves(i uint32, work *provisionrv1.MachineWork, text func(string) string) string {
-	var does []string
-	for _, m := range work.GetSteps() {
+func (p *planner) describeCommands(work *provisionrv1.MachineWork) string {
+	var commands []string
+	for _, s := range work.GetSteps() {
 		switch {
-		case len(m.GetRun()) > 0:
-			words := make([]string, len(m.GetRun()))
-			for j, word := range m.GetRun() {
-				words[j] = text(word)
+		case len(s.GetRun()) > 0:
+			var words []string
+			for _, word := range s.GetRun() {
+				words = append(words, p.preview(word))
 			}
-			does = append(does, shown(words))
-		case m.GetScript() != "":
-			does = append(does, "a script")
-		case m.GetWait() != nil:
-			does = append(does, "wait")
+			commands = append(commands, shellQuote(words))
+		case s.GetScript() != "":
+			commands = append(commands, "a script")
+		case s.GetWait() != nil:
+			commands = append(commands, "wait")
 		default:
-			does = append(does, m.GetAction())
+			commands = append(commands, s.GetAction())
 		}
 	}
-	names, known := p.found(i)
+	return strings.Join(commands, "; ")
+}
+
+func (p *planner) describeWaves(index uint32, work *provisionrv1.MachineWork) string {
+	names, ok := p.pinned(index)
 	switch {
-	case !known:
-		return fmt.Sprintf("%s, on machines that an earlier step finds", strings.Join(does, "; "))
+	case !ok:
+		return "on machines that depend on an earlier step"
 	case len(names) == 0:
-		return fmt.Sprintf("%s, on no machine", strings.Join(does, "; "))
+		return "on no machine"
 	case len(work.GetWaves()) == 0:
-		return fmt.Sprintf("%s, on %s at once", strings.Join(does, "; "), strings.Join(names, ", "))
+		return "on " + strings.Join(names, ", ") + " at once"
 	}
 	var waves []string
-	for has := 0; has < len(names); {
-		next := change.UpTo(work.GetWaves(), len(names), has)
-		waves = append(waves, strings.Join(names[has:next], ", "))
-		has = next
+	for from := 0; from < len(names); {
+		to := change.UpTo(work.GetWaves(), len(names), from)
+		waves = append(waves, strings.Join(names[from:to], ", "))
+		from = to
 	}
-	order := ""
+	s := fmt.Sprintf("in %d waves: %s", len(waves), strings.Join(waves, " | "))
+	if work.GetApprove() != nil && len(waves) > 1 {
+		s += ", with approval after the first"
+	}
 	if len(work.GetLast()) > 0 {
-		order = ", those last for which the command of last succeeds"
+		s += "; machines on which `last` succeeds move to the end"
 	}
-	return fmt.Sprintf("%s, in %d waves: %s%s", strings.Join(does, "; "), len(waves), strings.Join(waves, " | "), order)
+	return s
+}
+
+// shellQuote returns a command as one would type it.
+func shellQuote(command []string) string {
+	words := make([]string, len(command))
+	for i, word := range command {
+		if word == "" || strings.ContainsAny(word, " \t\n\"'\\$`;&|<>()*?[]#~!{}") {
+			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+		words[i] = word
+	}
+	return strings.Join(words, " ")
 }

@@ -1,12 +1,12 @@
-// Package workflow has runs of workflows go on: what machines do, what people decide, what triggers start.
+// Package workflow executes workflow runs and fires their triggers. docs/workflows.md describes the behaviour that users see.
 //
-// A run is a record in the log. [Next] says what comes next in it, as a pure function of the state, the time and what came of
-// orders; the leader's [Loop] commits that, and carries out the orders of what is committed. So a run goes on under any leader at the
-// exact step, and nothing that waits holds a process.
+// A run is a record in the replicated state. The planner (plan.go, wave.go, machine.go, approval.go) is a pure function from that
+// record, the state, the time and the outcomes of operations to the next change of the record and the operations that should be in
+// flight. The leader's [Loop] commits the change and executes the operations. A new leader therefore continues at the same step.
 //
 // Invariants:
-//   - What a machine is told is committed before. The agent remembers the ids of its tasks: an order that is given again is answered,
-//     not repeated. What can end in a way that nobody knows pauses the run, and says so.
-//   - There are no batches of its own: machines that work in waves have turns of package change, within their pool's budget.
-//   - A run acts with the rights that its starter has now.
+//   - An operation is derived from the committed record only, and its id is the same under every leader. Receivers deduplicate by
+//     that id. Where they cannot, or a result is lost, the run pauses instead of repeating the operation.
+//   - A machine in a wave runs a step only while it holds a turn from package change, and for one run at a time.
+//   - A run changes pools with the lower of two roles: the workflow's and its starter's current one.
 package workflow

@@ -2,9 +2,9 @@ package workflow
 
 import (
 	"context"
-	"crypto/rand"
 	"log/slog"
 	"maps"
+	"net/http"
 	"sync"
 	"time"
 
@@ -15,171 +15,165 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Agents reaches machines, through whichever member has their session.
+const (
+	// passInterval is the least time between two passes over the runs.
+	passInterval = 20 * time.Millisecond
+	// retryInterval separates polls, and attempts after a transient error.
+	retryInterval = time.Second
+)
+
+// Agents reaches machines through whichever member holds their session.
 type Agents interface {
+	// HasSession reports whether Ask could reach the machine now.
+	HasSession(machineID string) bool
+	// Ask fails with kind Conflict if the agent refuses. After any other error the request may or may not have arrived.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+	// Verify returns once the machine has converged and its fresh facts and proofs are committed.
 	Verify(ctx context.Context, machineID string) error
 }
 
-// Actor changes things as a person would, with the rights that the person has now. A request id makes a repeated change harmless.
+// Actor makes changes through the API on behalf of a caller. Calls are idempotent by request id.
 type Actor interface {
 	Scale(ctx context.Context, who *provisionrv1.Caller, requestID, pool string, size uint32) error
-	// Apply returns the pools of the manifest.
+	// Apply returns the names of the manifest's pools.
 	Apply(ctx context.Context, who *provisionrv1.Caller, requestID, manifest string) (pools []string, err error)
 	Remove(ctx context.Context, who *provisionrv1.Caller, requestID, machine string) error
 }
 
-// Config of a Loop. All fields are required.
+// Config of a Loop. Fields without a default are required.
 type Config struct {
 	Store *state.Store
-	// Commit has a command applied, under an id.
-	Commit func(ctx context.Context, requestID string, command *raftlogv1.Command) error
-	// VerifyLeader confirms that this member leads, before what cannot be done twice.
+	// Commit returns once the command is applied to Store.
+	Commit func(ctx context.Context, command *raftlogv1.Command) error
+	// VerifyLeader confirms that this member still leads. It precedes requests that the receiver does not deduplicate.
 	VerifyLeader func(ctx context.Context) error
 	Agents       Agents
 	Actor        Actor
-	// Secret returns the value of a secret.
+	// Secret decrypts a secret.
 	Secret func(s *provisionrv1.Secret) ([]byte, error)
-	// Tell tells people. The first of several errors is returned.
-	Tell   func(ctx context.Context, subject, text string) error
-	Logger *slog.Logger
+	// Notify sends a message to every notification target.
+	Notify func(ctx context.Context, subject, text string) error
+	// Transport carries the requests of call and rundeck steps. Default: one that never repeats a request.
+	Transport http.RoundTripper
+	Logger    *slog.Logger
 }
 
-// Loop has runs go on while this member leads.
-type Loop struct{ Config }
+// Loop advances runs and fires triggers while this member leads.
+type Loop struct{ config Config }
 
-// New makes a Loop.
-func New(c Config) *Loop { return &Loop{c} }
+// New returns a Loop.
+func New(c Config) *Loop {
+	if c.Transport == nil {
+		// On a reused connection, net/http silently repeats requests that have an Idempotency-Key.
+		c.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	}
+	return &Loop{c}
+}
 
-// term is one leadership.
+// term is the state of the loop during one leadership.
 type term struct {
-	*Loop
+	Config
 	workers sync.WaitGroup
-	// inherited are the orders that another leader may have begun.
-	inherited map[string]bool
-	running   map[string]context.CancelFunc
+	// inFlight cancels operations by id. It is nil until the first pass has dispatched.
+	inFlight map[string]context.CancelFunc
+	// scanned is, by workflow, the log index up to which no event is left for its triggers.
+	scanned map[string]uint64
 
 	mu       sync.Mutex
-	outcomes map[string]Outcome
-	// news is signalled when there is another outcome.
-	news chan struct{}
+	outcomes map[string]outcome
+	// reported is signalled when outcomes changes.
+	reported chan struct{}
 }
 
-// rest is the least time between two looks at the state.
-const rest = 20 * time.Millisecond
-
-// Run goes on until ctx ends. Only the leader may.
+// Run works until ctx ends. Only the leader may call it, with a state that has caught up with the log.
 func (l *Loop) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	t := &term{Loop: l, running: map[string]context.CancelFunc{}, outcomes: map[string]Outcome{}, news: make(chan struct{}, 1)}
+	t := &term{Config: l.config, outcomes: map[string]outcome{}, reported: make(chan struct{}, 1)}
 	defer t.workers.Wait()
-	defer cancel()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	for {
-		changed := l.Store.Watch(state.TableRuns, state.TableWorkflows, state.TableMachines, state.TablePools, state.TableSlots, state.TableUsers, state.TableEvents)
-		wake := t.look(ctx)
-		timer.Reset(rest)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return ctx.Err()
+		changed := t.Store.Watch(state.TableRuns, state.TableWorkflows, state.TableMachines, state.TablePools, state.TableSlots, state.TableEvents)
+		var timeout <-chan time.Time
+		if wake := earliest(t.advanceRuns(ctx), t.fireTriggers(ctx)); !wake.IsZero() {
+			timeout = time.After(time.Until(wake))
 		}
-		if !wake.IsZero() {
-			timer.Reset(max(0, time.Until(wake)))
-		}
+		sleep(ctx, passInterval)
 		select {
 		case <-changed:
-		case <-t.news:
-		case <-timer.C:
+		case <-t.reported:
+		case <-timeout:
 		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
 }
 
-// look has all runs go on as far as they can now, and returns when to look again at the latest.
-func (t *term) look(ctx context.Context) (wake time.Time) {
-	now := time.Now()
-	soon := func(at time.Time) {
-		if !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
-			wake = at
-		}
-	}
-	s := t.Store.Read()
-	wanted := map[string]Order{}
+// advanceRuns plans every active run once, and returns when the next pass is due at the latest.
+func (t *term) advanceRuns(ctx context.Context) (wake time.Time) {
+	// Outcomes are read first, so that the snapshot includes whatever their operations committed.
 	t.mu.Lock()
 	outcomes := maps.Clone(t.outcomes)
 	t.mu.Unlock()
+	s := t.Store.Read()
+	v := view{snapshot: s, now: time.Now(), works: s.Works(), outcomes: outcomes}
+	wanted := map[string]operation{}
 	for run := range s.ActiveRuns() {
-		plan := Next(View{Snapshot: s, Now: now, Outcomes: outcomes}, run)
-		for _, o := range plan.Orders {
-			wanted[o.ID] = o
+		p := next(v, run)
+		for _, o := range p.operations {
+			wanted[o.id] = o
 		}
-		soon(plan.Wake)
-		if plan.Change == nil {
+		wake = earliest(wake, p.wake)
+		if p.change == nil {
 			continue
 		}
-		if err := t.commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: plan.Change}}); err != nil {
-			soon(now.Add(time.Second))
-		}
-	}
-	if t.inherited == nil {
-		t.inherited = make(map[string]bool, len(wanted))
-		for id := range wanted {
-			t.inherited[id] = true
+		if err := t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: p.change}}); err != nil {
+			wake = earliest(wake, v.now.Add(retryInterval))
+			if ctx.Err() == nil && !errs.Is(err, errs.Conflict) { // A conflict only means that the plan was stale.
+				t.Logger.Warn("cannot advance a run", "run", p.change.GetRun(), "error", err)
+			}
 		}
 	}
 	t.dispatch(ctx, wanted)
-	soon(t.triggers(ctx, s, now))
 	return wake
 }
 
-// commit has a command applied. One that comes too late is not worth a word: the next look starts from what is.
-func (t *term) commit(ctx context.Context, c *raftlogv1.Command) error {
-	err := t.Commit(ctx, rand.Text(), c)
-	if err != nil && ctx.Err() == nil && !errs.Is(err, errs.Conflict) {
-		t.Logger.Warn("a run cannot go on yet", "error", err)
+// dispatch starts the operations that are new, and cancels and forgets those that no plan wants any more.
+func (t *term) dispatch(ctx context.Context, wanted map[string]operation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	inherited := t.inFlight == nil
+	if inherited {
+		t.inFlight = map[string]context.CancelFunc{}
 	}
-	return err
-}
-
-// dispatch begins the orders that are new, and ends those that nobody wants any more.
-func (t *term) dispatch(ctx context.Context, wanted map[string]Order) {
-	for id, cancel := range t.running {
+	for id, cancel := range t.inFlight {
 		if _, ok := wanted[id]; !ok {
 			cancel()
-			delete(t.running, id)
+			delete(t.inFlight, id)
+			delete(t.outcomes, id)
 		}
 	}
-	t.mu.Lock()
-	maps.DeleteFunc(t.outcomes, func(id string, _ Outcome) bool { _, ok := wanted[id]; return !ok })
-	t.mu.Unlock()
 	for id, o := range wanted {
-		if _, ok := t.running[id]; ok {
+		if t.inFlight[id] != nil {
 			continue
 		}
-		life, cancel := context.WithCancel(ctx)
-		t.running[id] = cancel
+		ctx, cancel := context.WithCancel(ctx)
+		t.inFlight[id] = cancel
+		x := &executor{term: t, operation: o, inherited: inherited}
 		t.workers.Go(func() {
 			defer cancel()
-			out := t.carryOut(life, o)
-			if life.Err() != nil {
-				return
-			}
-			out.Done = true
-			t.say(id, out)
+			out := o.do(ctx, x)
+			out.done = true
+			x.report(ctx, out)
 		})
 	}
 }
 
-// say notes what came of an order so far.
-func (t *term) say(id string, out Outcome) {
-	t.mu.Lock()
-	t.outcomes[id] = out
-	t.mu.Unlock()
+// sleep waits for d, and reports false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
-	case t.news <- struct{}{}:
-	default:
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

@@ -3,386 +3,338 @@ package workflow
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The states of runs, steps and machines. Not all have all of them.
+// Default timeouts. The duration of a wait is added to the default of its step.
 const (
-	Pending   = "pending"
-	Running   = "running"
-	Waiting   = "waiting"
-	Settling  = "settling"
-	Paused    = "paused"
-	Undoing   = "undoing"
-	Succeeded = "succeeded"
-	Failed    = "failed"
-	Skipped   = "skipped"
-	Unknown   = "unknown"
-	Rejected  = "rejected"
-	Expired   = "expired"
-	Cancelled = "cancelled"
-)
-
-const (
-	// stepTimeout, approvalTimeout, commandTimeout and actionTimeout are the defaults of a manifest.
 	stepTimeout     = 24 * time.Hour
 	approvalTimeout = 72 * time.Hour
 	commandTimeout  = 5 * time.Minute
 	actionTimeout   = 20 * time.Minute
-	// settleTimeout is how long a machine may take to be proven again once it has done its part.
-	settleTimeout = 20 * time.Minute
 )
 
-// View is what the next step of a run depends on, beside the run.
-type View struct {
-	Snapshot *state.Snapshot
-	Now      time.Time
-	// Outcomes are what came of orders, by their ids.
-	Outcomes map[string]Outcome
+// view is everything besides the run that a plan depends on.
+type view struct {
+	snapshot *state.Snapshot
+	now      time.Time
+	// works is snapshot.Works(), computed once for all runs.
+	works map[string]state.Work
+	// outcomes are keyed by operation id.
+	outcomes map[string]outcome
 }
 
-// Plan is what to do next.
-type Plan struct {
-	// Change is to be committed, or nil. The orders of what it brings come with the plan after it.
-	Change *raftlogv1.AdvanceRun
-	// Orders are all that are at work. One that is missing here is to end.
-	Orders []Order
-	// Wake is when the plan changes by the passing of time alone; zero means never.
-	Wake time.Time
+// plan is what to do next for one run.
+type plan struct {
+	// change is the command to commit, or nil. Operations that it leads to appear in the following plan.
+	change *raftlogv1.AdvanceRun
+	// operations are all that should be in flight. The loop cancels any other.
+	operations []operation
+	// wake is when the plan changes through time alone; zero means never.
+	wake time.Time
 }
 
-// planner makes one plan.
 type planner struct {
-	View
-	Plan
+	view
+	plan
 	run *provisionrv1.WorkflowRun
-	// told are the machines that are told each command.
-	told map[string][]string
+	// step is the current step as committed, or nil before the first.
+	step *provisionrv1.StepRun
+	// stop is why the current step must end early; empty if it may continue.
+	stop string
 }
 
-// Next says what comes next in a run that has not ended. The same view gives the same plan.
-func Next(v View, run *provisionrv1.WorkflowRun) Plan {
-	p := &planner{View: v, run: run, told: map[string][]string{}}
-	p.tellOfPause()
-	switch step := p.last(); {
-	case step != nil && (step.GetState() == Running || step.GetState() == Waiting):
-		p.work(step)
-	case run.GetState() == Paused:
+// next plans an active run. It does no I/O, and the same arguments give the same plan.
+func next(v view, run *provisionrv1.WorkflowRun) plan {
+	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
+	switch {
+	case p.step.GetState() == runstate.Running || p.step.GetState() == runstate.Waiting:
+		p.advanceStep()
+	case p.paused():
+		p.notifyBlocked()
 	case run.GetOutcome() != "":
-		p.undoNext()
+		p.beginUndo()
 	default:
-		p.beginNext()
+		p.beginStep()
 	}
-	p.sayTold()
-	return p.Plan
+	return p.plan
 }
 
-func (p *planner) last() *provisionrv1.StepRun {
-	if n := len(p.run.GetSteps()); n > 0 {
-		return p.run.GetSteps()[n-1]
-	}
-	return nil
+func (p *planner) name() string { return p.run.GetMetadata().GetName() }
+func (p *planner) paused() bool { return p.run.GetState() == runstate.Paused }
+
+// spec returns the definition of the current step.
+func (p *planner) spec() *provisionrv1.WorkflowStep {
+	return p.run.GetSpec().GetSteps()[p.step.GetStep()]
 }
 
-// change is what is to be committed.
-func (p *planner) change() *raftlogv1.AdvanceRun {
-	if p.Change == nil {
-		p.Change = &raftlogv1.AdvanceRun{Run: p.run.GetMetadata().GetName(), Revision: p.run.GetRevision()}
+// after returns the time d from now.
+func (p *planner) after(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(p.now.Add(d)) }
+
+// due reports whether t has come. If not, the run is planned again at t.
+func (p *planner) due(t time.Time) bool {
+	if t.After(p.now) {
+		p.wake = earliest(p.wake, t)
+		return false
 	}
-	return p.Change
+	return true
 }
 
-// set changes the last step. Its machines are changed by themselves.
-func (p *planner) set(step *provisionrv1.StepRun, change func(*provisionrv1.StepRun)) {
-	c := p.change()
+// earliest returns the earlier of two times, where zero means never.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// editRun returns the change to commit, creating it on first use.
+func (p *planner) editRun() *raftlogv1.AdvanceRun {
+	if p.change == nil {
+		p.change = &raftlogv1.AdvanceRun{Run: p.name(), Revision: p.run.GetRevision()}
+	}
+	return p.change
+}
+
+// editStep returns the version of the current step that will be committed. Its machines are edited separately.
+func (p *planner) editStep() *provisionrv1.StepRun {
+	c := p.editRun()
 	if c.Step == nil {
-		c.Step = &provisionrv1.StepRun{
-			Step: step.GetStep(), Name: step.GetName(), Undoes: step.GetUndoes(), State: step.GetState(), Reason: step.GetReason(), Started: step.GetStarted(),
-			Ended: step.GetEnded(), Deadline: step.GetDeadline(), Attempt: step.GetAttempt(), Output: step.GetOutput(), Wave: step.GetWave(),
-			Gate: proto.CloneOf(step.GetGate()), Handle: step.GetHandle(),
-		}
+		c.Step = state.ShallowCopy(p.step)
+		c.Step.Machines = nil
 	}
-	change(c.Step)
+	return c.Step
 }
 
-func (p *planner) move(to, reason string) {
-	if p.run.GetState() == Paused && to == Running {
-		return
+func (p *planner) event(e *provisionrv1.Event) {
+	c := p.editRun()
+	c.Events = append(c.Events, e)
+}
+
+// setState changes the state of the run. Only a person ends a pause.
+func (p *planner) setState(to, reason string) {
+	if p.paused() {
+		if to == runstate.Running || to == runstate.Waiting {
+			return
+		}
+		to = runstate.Paused
 	}
-	c := p.change()
+	c := p.editRun()
 	c.State, c.Reason = to, reason
 }
 
-func (p *planner) order(o Order) {
-	o.Run, o.Starter = p.run.GetMetadata().GetName(), p.run.GetStarter()
-	p.Orders = append(p.Orders, o)
+// appendStep makes a new step the current one.
+func (p *planner) appendStep(index uint32) {
+	spec := p.run.GetSpec().GetSteps()[index]
+	p.step = &provisionrv1.StepRun{
+		Step: index, Name: spec.GetName(), State: runstate.Running, Attempt: 1, Started: p.after(0), Deadline: p.after(timeoutOf(spec)),
+	}
+	c := p.editRun()
+	c.Step, c.Begins = p.step, true
 }
 
-// due says whether the time has come, and remembers it where it has not.
-func (p *planner) due(t time.Time) bool {
-	if !t.After(p.Now) {
-		return true
-	}
-	if p.Wake.IsZero() || t.Before(p.Wake) {
-		p.Wake = t
-	}
-	return false
-}
-
-// id names an order of the last step.
-func (p *planner) id(step *provisionrv1.StepRun, more ...any) string {
-	id := fmt.Sprintf("%s.%d.%d", p.run.GetMetadata().GetUid(), len(p.run.GetSteps())-1, step.GetAttempt())
-	for _, m := range more {
-		id += fmt.Sprintf(".%v", m)
-	}
-	return id
-}
-
-func (p *planner) spec(step *provisionrv1.StepRun) *provisionrv1.WorkflowStep {
-	return p.run.GetSpec().GetSteps()[step.GetStep()]
-}
-
-// deadline is when a step has taken too long. One that a person has begin again, or lets go on, has its whole time again, and the
-// time in which people are asked does not count.
-func (p *planner) deadline(step *provisionrv1.StepRun) time.Time {
-	timeout := timeoutOf(p.spec(step))
-	if gate := step.GetGate(); gate != nil && len(step.GetMachines()) > 0 {
-		if n := len(gate.GetAnswers()); n > 0 && step.GetWave() > 1 {
-			return gate.GetAnswers()[n-1].GetTime().AsTime().Add(timeout)
-		}
-		return gate.GetExpires().AsTime().Add(timeout)
-	}
-	if step.GetDeadline() != nil {
-		return step.GetDeadline().AsTime()
-	}
-	return step.GetStarted().AsTime().Add(timeout)
-}
-
-// beginNext begins the step after the last, or ends the run.
-func (p *planner) beginNext() {
-	next := uint32(0)
-	if last := p.last(); last != nil {
-		next = last.GetStep() + 1
-	}
-	if int(next) >= len(p.run.GetSpec().GetSteps()) {
-		p.move(Succeeded, "")
+// beginStep begins the step after the current one, or ends the run if there is none.
+func (p *planner) beginStep() {
+	index := len(p.run.GetSteps())
+	if index == len(p.run.GetSpec().GetSteps()) {
+		p.setState(runstate.Succeeded, "")
 		return
 	}
-	spec := p.run.GetSpec().GetSteps()[next]
-	step := &provisionrv1.StepRun{
-		Step: next, Name: spec.GetName(), State: Running, Attempt: 1, Started: timestamppb.New(p.Now), Deadline: timestamppb.New(p.Now.Add(timeoutOf(spec))),
+	p.appendStep(uint32(index))
+	p.setState(runstate.Running, "step "+p.step.GetName())
+	enabled, err := p.condition()
+	if enabled && p.spec().GetMachines() != nil {
+		p.step.Machines, err = p.stepMachines()
 	}
-	c := p.change()
-	c.Step, c.Begins = step, true
-	if condition := spec.GetIf(); condition != "" {
-		said, err := p.text(condition, nil)
-		if err != nil {
-			p.failed(step, err.Error())
-			return
-		}
-		if said = strings.TrimSpace(said); said == "" || said == "false" || said == "0" {
-			step.State, step.Reason, step.Ended = Skipped, "its condition does not hold", step.GetStarted()
-			return
-		}
+	switch {
+	case err != nil:
+		p.step.Attempt = 0 // It never began, so a retry evaluates it again.
+		p.failStep(err.Error())
+	case !enabled:
+		p.endStep(runstate.Skipped, "its condition is false")
 	}
-	if spec.GetMachines() != nil {
-		machines, err := p.selected(next, spec.GetMachines())
-		if err != nil {
-			p.failed(step, err.Error())
-			return
-		}
-		step.Machines = machines
-	}
-	p.move(Running, "step "+spec.GetName())
 }
 
-// undoNext begins what takes the newest step back that is not yet, or ends the run.
-func (p *planner) undoNext() {
+// condition evaluates the field "if" of the current step.
+func (p *planner) condition() (bool, error) {
+	r := p.renderer(nil)
+	value := strings.TrimSpace(r.text(cmp.Or(p.spec().GetIf(), "true")))
+	return value != "" && value != "false" && value != "0", r.err
+}
+
+// beginUndo begins undoing the newest step that still needs it, or ends the run if there is none.
+func (p *planner) beginUndo() {
 	undone := map[uint32]bool{}
-	for i := len(p.run.GetSteps()) - 1; i >= 0; i-- {
-		s := p.run.GetSteps()[i]
+	reason := p.run.GetReason()
+	for _, s := range slices.Backward(p.run.GetSteps()) {
 		if s.GetUndoes() {
 			undone[s.GetStep()] = true
-			continue
-		}
-		if undone[s.GetStep()] || len(p.spec(s).GetMachines().GetUndo()) == 0 {
-			continue
-		}
-		var machines []*provisionrv1.MachineRun
-		for _, m := range s.GetMachines() {
-			if m.GetStarted() != nil {
-				machines = append(machines, &provisionrv1.MachineRun{Id: m.GetId(), Name: m.GetName(), State: Pending, Attempt: 1})
+			if s.GetState() != runstate.Succeeded {
+				reason += fmt.Sprintf("; the undo of step %s failed: %s", s.GetName(), s.GetReason())
 			}
 		}
-		if len(machines) == 0 {
+		if undone[s.GetStep()] || len(p.run.GetSpec().GetSteps()[s.GetStep()].GetMachines().GetUndo()) == 0 {
 			continue
 		}
-		c := p.change()
-		c.Begins, c.Step = true, &provisionrv1.StepRun{
-			Step: s.GetStep(), Name: s.GetName(), Undoes: true, State: Running, Attempt: 1, Machines: machines,
-			Started: timestamppb.New(p.Now), Deadline: timestamppb.New(p.Now.Add(stepTimeout)),
+		var touched []*provisionrv1.MachineRun
+		for _, m := range s.GetMachines() {
+			if m.GetStarted() != nil {
+				touched = append(touched, &provisionrv1.MachineRun{Id: m.GetId(), Name: m.GetName(), State: runstate.Pending, Attempt: 1})
+			}
 		}
-		return
+		if len(touched) > 0 {
+			p.appendStep(s.GetStep())
+			p.step.Undoes, p.step.Machines = true, touched
+			return
+		}
 	}
-	p.move(p.run.GetOutcome(), p.run.GetReason())
+	p.setState(p.run.GetOutcome(), reason)
 }
 
-// work has the last step go on.
-func (p *planner) work(step *provisionrv1.StepRun) {
-	spec := p.spec(step)
-	late := p.due(p.deadline(step))
-	stops := late || p.run.GetOutcome() != "" && !step.GetUndoes()
-	why := "stopped"
-	if late {
-		why = fmt.Sprintf("it has taken longer than %s", timeoutOf(spec))
+// advanceStep plans the current step, which has not ended.
+func (p *planner) advanceStep() {
+	spec := p.spec()
+	switch {
+	case p.run.GetOutcome() != "" && !p.step.GetUndoes():
+		p.stop = "cancelled"
+	case p.step.GetDeadline() == nil: // A person restarted the step.
+		p.editStep().Deadline = p.after(timeoutOf(spec))
+		return
+	case spec.GetApprove() != nil || p.step.GetState() == runstate.Waiting: // An approval has its own expiry.
+	case p.due(p.step.GetDeadline().AsTime()):
+		p.stop = fmt.Sprintf("timed out after %s", timeoutOf(spec))
 	}
 	switch {
 	case spec.GetMachines() != nil:
-		p.machines(step, spec.GetMachines(), stops, why)
-	case stops && spec.GetApprove() != nil && late:
-		p.end(Expired, step, "nobody has answered in time")
-	case stops && (spec.GetWorkflow() != nil || spec.GetRundeck() != nil):
-		p.abort(step, spec, why)
-	case stops:
-		p.failed(step, why)
+		p.advanceMachines()
+	case p.stop != "":
+		p.stopStep()
 	case spec.GetApprove() != nil:
-		if p.approved(step, spec.GetApprove()) {
-			p.succeeded(step, "")
+		if p.approved(spec.GetApprove(), orDefault(spec.GetTimeout(), approvalTimeout)) {
+			p.endStep(runstate.Succeeded, "")
+		}
+	case spec.GetWait().GetFor() != nil:
+		if p.due(p.step.GetStarted().AsTime().Add(spec.GetWait().GetFor().AsDuration())) {
+			p.endStep(runstate.Succeeded, "")
 		}
 	default:
-		p.single(step, spec)
+		p.advanceOperation()
 	}
 }
 
-// abort ends what another system, or another run, does for a step.
-func (p *planner) abort(step *provisionrv1.StepRun, spec *provisionrv1.WorkflowStep, why string) {
-	o, err := p.orderOf(step, spec)
+// advanceOperation plans a step that consists of one operation.
+func (p *planner) advanceOperation() {
+	a, err := p.stepAction()
 	if err != nil {
-		p.failed(step, why)
+		p.failStep(err.Error())
 		return
 	}
-	o.ID, o.End = o.ID+ending, true
-	p.order(o)
-	if out, known := p.Outcomes[o.ID]; known && out.Done {
-		if out.Error != "" {
-			why += "; it could not be ended: " + out.Error
-		}
-		p.failed(step, why)
+	out := p.request(p.id(), a)
+	if out.handle != "" && out.handle != p.step.GetHandle() {
+		p.editStep().Handle = out.handle
 	}
-}
-
-// single has a step go on that is one order.
-func (p *planner) single(step *provisionrv1.StepRun, spec *provisionrv1.WorkflowStep) {
-	o, err := p.orderOf(step, spec)
-	if err != nil {
-		p.failed(step, err.Error())
-		return
+	if out.output != "" && out.output != p.step.GetOutput() {
+		p.editStep().Output = out.output
 	}
-	if for_ := spec.GetWait().GetFor(); for_ != nil {
-		if p.due(step.GetStarted().AsTime().Add(for_.AsDuration())) {
-			p.succeeded(step, "")
-		}
-		return
-	}
-	p.order(o)
-	out, known := p.Outcomes[o.ID]
 	switch {
-	case !known:
-	case !out.Done:
-		if out.Handle != "" && out.Handle != step.GetHandle() || out.Error != step.GetReason() {
-			p.set(step, func(s *provisionrv1.StepRun) { s.Handle, s.Reason = cmp.Or(out.Handle, s.GetHandle()), out.Error })
+	case !out.done:
+		if out.problem != p.step.GetReason() {
+			p.editStep().Reason = out.problem
 		}
-	case out.Unknown:
-		p.unknown(step, out.Error)
-	case out.Error != "":
-		p.failed(step, out.Error)
+	case out.unknown:
+		p.loseStep(out.problem)
+	case out.problem != "":
+		p.failStep(out.problem)
 	default:
-		p.succeeded(step, out.Output)
+		p.endStep(runstate.Succeeded, "")
 	}
 }
 
-func (p *planner) succeeded(step *provisionrv1.StepRun, output string) {
-	p.set(step, func(s *provisionrv1.StepRun) {
-		s.State, s.Reason, s.Output, s.Ended = Succeeded, "", output, timestamppb.New(p.Now)
-	})
-	if p.run.GetState() == Waiting {
-		p.move(Running, "step "+step.GetName()+" is done")
+// stopStep fails a step that was cancelled or timed out, after aborting whatever it started elsewhere.
+func (p *planner) stopStep() {
+	reason := joinReasons(p.stop, p.step.GetReason())
+	a, err := p.stepAction()
+	if a, ok := a.(abortable); ok && err == nil {
+		out := p.requestAbort(p.id(), a)
+		if !out.done {
+			return
+		}
+		reason = joinReasons(p.stop, out.problem)
 	}
+	p.failStep(reason)
 }
 
-// failed ends a step that failed, and does what the step says of that.
-func (p *planner) failed(step *provisionrv1.StepRun, why string) {
-	p.set(step, func(s *provisionrv1.StepRun) { s.State, s.Reason, s.Ended = Failed, why, timestamppb.New(p.Now) })
-	reason := fmt.Sprintf("step %s failed: %s", step.GetName(), why)
-	switch onFailure := p.spec(step).GetOnFailure(); {
-	case step.GetUndoes():
-		// What cannot be taken back is told, and the rest still is.
-		p.change().Events = append(p.change().Events, &provisionrv1.Event{Reason: "WorkflowUndoFailed", Warning: true, Message: reason})
+func (p *planner) endStep(to, reason string) {
+	s := p.editStep()
+	s.State, s.Reason, s.Ended = to, reason, p.after(0)
+}
+
+// failStep ends the current step as failed and applies its onFailure.
+func (p *planner) failStep(cause string) {
+	p.endStep(runstate.Failed, cause)
+	reason := fmt.Sprintf("step %s failed: %s", p.step.GetName(), cause)
+	switch onFailure := p.spec().GetOnFailure(); {
+	case p.step.GetUndoes(): // Earlier steps are still undone.
+		p.event(&provisionrv1.Event{Reason: "WorkflowUndoFailed", Warning: true, Message: "the undo of " + reason})
 	case p.run.GetOutcome() != "", onFailure == "continue":
 	case onFailure == "pause":
-		p.move(Paused, reason)
+		p.setState(runstate.Paused, reason)
 	default:
-		p.change().Outcome = Failed
-		p.move(Undoing, reason)
+		p.conclude(runstate.Failed, reason)
 	}
 }
 
-// unknown pauses a run of which nobody knows how a command ended.
-func (p *planner) unknown(step *provisionrv1.StepRun, why string) {
-	p.set(step, func(s *provisionrv1.StepRun) { s.State, s.Reason, s.Ended = Unknown, why, timestamppb.New(p.Now) })
-	if p.run.GetOutcome() == "" {
-		p.move(Paused, fmt.Sprintf("nobody knows how step %s ended: %s", step.GetName(), why))
-	}
-}
-
-// end ends the run in another way than by a failure, once what it did is taken back.
-func (p *planner) end(outcome string, step *provisionrv1.StepRun, why string) {
-	p.set(step, func(s *provisionrv1.StepRun) { s.State, s.Reason, s.Ended = Failed, why, timestamppb.New(p.Now) })
-	p.change().Outcome = outcome
-	p.move(Undoing, why)
-}
-
-// tellOfPause tells people of a run that cannot go on by itself.
-func (p *planner) tellOfPause() {
-	last := p.last()
-	if p.run.GetState() != Paused || last == nil || last.GetState() != Failed && last.GetState() != Unknown {
+// loseStep ends the current step with an unknown result, and pauses the run so that a person decides.
+func (p *planner) loseStep(cause string) {
+	if p.step.GetUndoes() {
+		p.failStep("the result is unknown: " + cause)
 		return
 	}
-	name := p.run.GetMetadata().GetName()
-	p.order(Order{ID: p.id(last, "paused"), Kind: Tell, Text: fmt.Sprintf("run %s is paused: %s\n"+
-		"provisionr workflow retry %s    # tries the step again\nprovisionr workflow cancel %s   # ends the run\n", name, p.run.GetReason(), name, name)})
+	p.endStep(runstate.Unknown, cause)
+	p.setState(runstate.Paused, fmt.Sprintf("the result of step %s is unknown: %s", p.step.GetName(), cause))
 }
 
-// sayTold records, for the history, what machines are told.
-func (p *planner) sayTold() {
-	for _, c := range slices.Sorted(maps.Keys(p.told)) {
-		p.change().Events = append(p.change().Events, &provisionrv1.Event{
-			Reason: "WorkflowCommand", Message: strings.Join(p.told[c], ", ") + ": " + c, Caller: p.run.GetStarter(),
-		})
+// conclude decides the state that the run ends in once its steps are undone.
+func (p *planner) conclude(final, reason string) {
+	p.editRun().Outcome = final
+	p.setState(runstate.Undoing, reason)
+}
+
+// notifyBlocked notifies people of a run that a failure or an unknown result has paused.
+func (p *planner) notifyBlocked() {
+	if state.Blocked(p.run) {
+		p.request(p.id("paused"), notify(fmt.Sprintf(`run %[1]s is paused: %[2]s
+provisionr workflow retry %[1]s    # repeat what failed
+provisionr workflow skip %[1]s     # continue without it
+provisionr workflow cancel %[1]s   # end the run`, p.name(), p.run.GetReason())))
 	}
 }
 
 func timeoutOf(s *provisionrv1.WorkflowStep) time.Duration {
-	if s.GetApprove() != nil {
-		return orDefault(s.GetApprove().GetExpires(), orDefault(s.GetTimeout(), approvalTimeout))
-	}
-	return orDefault(s.GetTimeout(), stepTimeout)
+	return orDefault(s.GetTimeout(), stepTimeout+durationOf(s.GetWait()))
 }
 
-func orDefault(d *durationpb.Duration, byDefault time.Duration) time.Duration {
+// durationOf returns the least time that a wait takes; zero for nil.
+func durationOf(w *provisionrv1.Wait) time.Duration {
+	return w.GetFor().AsDuration() + w.GetReady().AsDuration()
+}
+
+func orDefault(d *durationpb.Duration, fallback time.Duration) time.Duration {
 	if d == nil {
-		return byDefault
+		return fallback
 	}
 	return d.AsDuration()
 }
+
+// joinReasons appends a detail, which may be empty, to a reason.
+func joinReasons(reason, detail string) string { return strings.TrimSuffix(reason+": "+detail, ": ") }

@@ -17,237 +17,261 @@ import (
 )
 
 const (
-	// rundeckAPI is the least version of Rundeck's API that has what is needed.
+	// rundeckAPI is the path of an API version that has everything used here.
 	rundeckAPI = "/api/21/"
-	// look is how often an execution is looked at, as Rundeck's own client does.
-	look = 2 * time.Second
-	// inFlight is how long a request that nobody waits for any more may take to arrive.
-	inFlight = 10 * time.Second
-	// logLines is how much of an execution's log is its output.
-	logLines = 50
-	// mark is the option that names the order for which an execution was started: Rundeck keeps options that a job does not have.
-	mark = "provisionr"
-	// askWithin is how long a Rundeck server that is away is asked what it does for an order.
-	askWithin = 2 * time.Minute
+	// rundeckPoll is the interval between requests for an execution's status, as in Rundeck's own client. The log of a running
+	// execution is fetched less often, because each new tail is a commit.
+	rundeckPoll    = 2 * time.Second
+	rundeckLogPoll = 10 * time.Second
+	// rundeckLogLines is how much of the end of an execution's log becomes the step's output.
+	rundeckLogLines = 50
+	// rundeckInFlight is how long an abandoned start request may still take to create its execution.
+	rundeckInFlight = 10 * time.Second
+	// rundeckPatience is how long a lookup or an abort is retried while Rundeck is unavailable.
+	rundeckPatience = 2 * time.Minute
+	// rundeckKeyOption is the job option that carries the operation's key. Rundeck has no idempotency keys of its own.
+	rundeckKeyOption = "provisionr"
+	// rundeckDataPrefix marks KEY=VALUE lines for Rundeck's log filter "Key Value Data".
+	rundeckDataPrefix = "RUNDECK:DATA:"
 )
 
-// execution is a run of a job, as Rundeck answers it.
+// rundeckJob runs a Rundeck job to its end.
+type rundeckJob struct {
+	url, job string
+	// secret names the API token.
+	secret  string
+	options map[string]string
+	// handle is the id of the execution, if the step has recorded one.
+	handle string
+}
+
+// execution is a run of a job in Rundeck's API.
 type execution struct {
-	ID        int      `json:"id"`
-	Status    string   `json:"status"`
-	Custom    string   `json:"customStatus"`
-	Permalink string   `json:"permalink"`
-	Failed    []string `json:"failedNodes"`
-	Job       struct {
+	ID           int      `json:"id"`
+	Status       string   `json:"status"`
+	CustomStatus string   `json:"customStatus"`
+	Permalink    string   `json:"permalink"`
+	FailedNodes  []string `json:"failedNodes"`
+	Job          struct {
 		Options map[string]any `json:"options"`
 	} `json:"job"`
-	// Retried is the execution that Rundeck has started because this one failed.
-	Retried struct {
+	// Retry is the execution that Rundeck started because this one failed.
+	Retry struct {
 		ID int `json:"id"`
 	} `json:"retriedExecution"`
 }
 
-func (e *execution) goesOn() bool {
+func (e *execution) active() bool {
 	return slices.Contains([]string{"running", "queued", "scheduled", "failed-with-retry"}, e.Status)
 }
 
-// rundeck runs a job to its end. Where an execution may have been started already, it is looked for before another one is: the leader
-// may be a new one, and an answer may have been lost.
-func (t *term) rundeck(ctx context.Context, o Order) Outcome {
-	token, err := t.secret(o.Secret)
+func (e *execution) String() string {
+	s := fmt.Sprintf("execution %d has status %s", e.ID, cmp.Or(e.CustomStatus, e.Status))
+	if len(e.FailedNodes) > 0 {
+		s += ", failed on " + abridge(e.FailedNodes)
+	}
+	return clip(joinReasons(s, e.Permalink))
+}
+
+// rundeckClient makes the API calls of one operation.
+type rundeckClient struct {
+	rundeckJob
+	x     *executor
+	token string
+	// id is the execution, or 0 if none is known.
+	id int
+}
+
+// connect returns a client for the job. If it may have been started without its id being recorded, the execution is looked up.
+func (j rundeckJob) connect(ctx context.Context, x *executor, mayHaveStarted bool) (*rundeckClient, error) {
+	token, err := secrets{}.open(x, j.secret)
+	c := &rundeckClient{rundeckJob: j, x: x, token: strings.TrimSpace(token)}
+	c.id, _ = strconv.Atoi(j.handle) // An empty handle gives 0.
+	if err == nil && c.id == 0 && mayHaveStarted {
+		err = c.find(ctx)
+	}
+	return c, err
+}
+
+func (j rundeckJob) execute(ctx context.Context, x *executor) outcome {
+	c, err := j.connect(ctx, x, x.inherited)
 	if err != nil {
-		return Outcome{Error: err.Error()}
+		return outcome{problem: err.Error(), unknown: x.inherited}
 	}
-	r := &rundeckServer{url: strings.TrimSuffix(o.Rundeck.GetUrl(), "/"), token: strings.TrimSpace(token)}
-	id, _ := strconv.Atoi(o.Handle)
-	if o.End {
-		if err := r.end(ctx, o, id); err != nil {
-			return Outcome{Error: err.Error()}
+	if c.id == 0 {
+		err := c.start(ctx)
+		if errs.Is(err, errs.Unavailable) && c.find(ctx) != nil { // Only the response may have been lost.
+			return outcome{problem: err.Error(), unknown: true}
 		}
-		return Outcome{}
-	}
-	if id == 0 && t.inherited[o.ID] {
-		if id, err = r.find(ctx, o); err != nil {
-			return Outcome{Unknown: true, Error: err.Error()}
+		if c.id == 0 {
+			return outcomeOf(err)
 		}
 	}
-	if id == 0 {
-		if err := t.VerifyLeader(ctx); err != nil {
-			return Outcome{Error: err.Error()}
-		}
-		options := maps.Clone(o.Rundeck.GetOptions())
-		if options == nil {
-			options = map[string]string{}
-		}
-		options[mark] = o.subject()
-		var e execution
-		err := r.call(ctx, http.MethodPost, "job/"+o.Rundeck.GetJob()+"/run", map[string]any{"options": options}, &e)
-		if id = e.ID; errs.Is(err, errs.Unavailable) {
-			var unknown error
-			if id, unknown = r.find(ctx, o); unknown != nil {
-				return Outcome{Unknown: true, Error: unknown.Error()}
-			}
-		}
-		if err != nil && id == 0 {
-			return Outcome{Error: err.Error()}
-		}
-	}
-	t.say(o.ID, Outcome{Handle: strconv.Itoa(id)})
-	return r.follow(ctx, id)
+	return c.follow(ctx)
 }
 
-type rundeckServer struct{ url, token string }
-
-// follow waits for the end of an execution, and of those that Rundeck starts because it failed. A server that is away for a while is
-// asked again: it goes on, or says what became of it.
-func (r *rundeckServer) follow(ctx context.Context, id int) Outcome {
-	for {
-		e, err := r.latest(ctx, id)
-		switch {
-		case err != nil && !errs.Is(err, errs.Unavailable):
-			return Outcome{Unknown: true, Error: err.Error(), Handle: strconv.Itoa(id)}
-		case err != nil, e.goesOn():
-		case e.Status == "succeeded":
-			return Outcome{Output: r.log(ctx, e.ID), Handle: strconv.Itoa(e.ID)}
-		default:
-			why := fmt.Sprintf("execution %d is %s", e.ID, e.Status)
-			if e.Custom != "" {
-				why += " (" + e.Custom + ")"
-			}
-			if len(e.Failed) > 0 {
-				why += " on " + strings.Join(e.Failed, ", ")
-			}
-			return Outcome{Error: why + ": " + e.Permalink, Output: r.log(ctx, e.ID), Handle: strconv.Itoa(e.ID)}
-		}
-		if !pause(ctx, look) {
-			return Outcome{}
-		}
+func (j rundeckJob) abort(ctx context.Context, x *executor) outcome {
+	c, err := j.connect(ctx, x, true)
+	if err == nil && c.id != 0 {
+		err = patiently(ctx, func() error { return c.kill(ctx) })
 	}
+	if err != nil {
+		return outcomeOf(fmt.Errorf("the job may still be running: %w", err))
+	}
+	return outcome{}
 }
 
-// latest returns an execution or, where Rundeck has tried the job again since, the last of those.
-func (r *rundeckServer) latest(ctx context.Context, id int) (*execution, error) {
-	for {
-		e := &execution{}
-		if err := r.call(ctx, http.MethodGet, fmt.Sprintf("execution/%d", id), nil, e); err != nil {
-			return nil, err
-		}
-		if e.Retried.ID <= id {
-			return e, nil
-		}
-		id = e.Retried.ID
-	}
+// patiently repeats a call for rundeckPatience while Rundeck is unavailable.
+func patiently(ctx context.Context, call func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, rundeckPatience)
+	defer cancel()
+	return persist(ctx, call)
 }
 
-// end aborts the execution of an order, also where nobody has noted yet which it is. A server that is away is asked again for a while.
-func (r *rundeckServer) end(ctx context.Context, o Order, id int) error {
-	if id == 0 {
-		var err error
-		if id, err = r.find(ctx, o); err != nil || id == 0 {
+func (c *rundeckClient) start(ctx context.Context) error {
+	if err := c.x.confirmLeader(ctx); err != nil {
+		return err
+	}
+	options := maps.Clone(c.options)
+	options[rundeckKeyOption] = c.x.key
+	var e execution
+	if err := c.call(ctx, http.MethodPost, "job/"+c.job+"/run", map[string]any{"options": options}, &e); err != nil {
+		return err
+	}
+	if c.id = e.ID; c.id == 0 {
+		return errs.New(errs.Invalid, "the response names no execution: check the step's url")
+	}
+	return nil
+}
+
+// find sets id to the execution that carries the operation's key, if there is one.
+func (c *rundeckClient) find(ctx context.Context) error {
+	if !sleep(ctx, rundeckInFlight) {
+		return ctx.Err()
+	}
+	// Whether running executions sort first or last in the full list depends on Rundeck's database.
+	for _, query := range []string{"status=running&max=200", "max=200"} {
+		var list struct{ Executions []execution }
+		if err := patiently(ctx, func() error { return c.call(ctx, http.MethodGet, "job/"+c.job+"/executions?"+query, nil, &list) }); err != nil {
 			return err
-		}
-	}
-	for deadline := time.Now().Add(askWithin); ; {
-		e, err := r.latest(ctx, id)
-		if err == nil && !e.goesOn() {
-			return nil
-		}
-		var answer struct {
-			Abort struct{ Status, Reason string } `json:"abort"`
-		}
-		if err == nil {
-			err = r.call(ctx, http.MethodPost, fmt.Sprintf("execution/%d/abort", e.ID), nil, &answer)
-		}
-		switch {
-		case err == nil && answer.Abort.Status == "failed":
-			err = errs.New(errs.Conflict, "execution %d goes on: %s", e.ID, answer.Abort.Reason)
-		case err == nil:
-			return nil
-		}
-		if time.Now().After(deadline) || errs.Is(err, errs.Invalid) || !pause(ctx, look) {
-			return err
-		}
-	}
-}
-
-// find returns the execution that was started for an order, or 0. A server that is away is asked again for a while.
-func (r *rundeckServer) find(ctx context.Context, o Order) (int, error) {
-	if !pause(ctx, inFlight) {
-		return 0, ctx.Err()
-	}
-	deadline := time.Now().Add(askWithin)
-	// Those that run come last in a list of all, or first: that depends on Rundeck's database.
-	queries := []string{"status=running&max=200", "max=200"}
-	for len(queries) > 0 {
-		var list struct {
-			Executions []execution `json:"executions"`
-		}
-		err := r.call(ctx, http.MethodGet, "job/"+o.Rundeck.GetJob()+"/executions?"+queries[0], nil, &list)
-		if errs.Is(err, errs.Unavailable) && time.Now().Before(deadline) && pause(ctx, look) {
-			continue
-		}
-		if err != nil {
-			return 0, err
 		}
 		for _, e := range list.Executions {
-			if e.Job.Options[mark] == o.subject() {
-				return e.ID, nil
+			if e.Job.Options[rundeckKeyOption] == c.x.key {
+				c.id = e.ID
+				return nil
 			}
 		}
-		queries = queries[1:]
 	}
-	return 0, nil
+	return nil
 }
 
-// log is the end of what an execution printed.
-func (r *rundeckServer) log(ctx context.Context, id int) string {
-	var output struct {
-		Entries []struct {
-			Log string `json:"log"`
-		} `json:"entries"`
+// follow reports the status and log of the execution until it ends. It outlasts an outage of Rundeck.
+func (c *rundeckClient) follow(ctx context.Context) outcome {
+	var out outcome
+	var logged time.Time
+	for {
+		e, err := c.latest(ctx)
+		out.handle = strconv.Itoa(c.id)
+		switch {
+		case errs.Is(err, errs.Unavailable):
+			out.problem = clip(err.Error())
+		case err != nil:
+			return outcome{handle: out.handle, problem: clip(err.Error()), unknown: true}
+		case !e.active():
+			return c.result(ctx, e)
+		case time.Since(logged) >= rundeckLogPoll:
+			out.output, _ = c.log(ctx) // It is fetched again at the end.
+			out.problem, logged = e.String(), time.Now()
+		}
+		c.x.report(ctx, out)
+		if !sleep(ctx, rundeckPoll) {
+			return out
+		}
 	}
-	if r.call(ctx, http.MethodGet, fmt.Sprintf("execution/%d/output?lastlines=%d", id, logLines), nil, &output) != nil {
-		return ""
+}
+
+// result returns the outcome of a finished execution. Later steps depend on the log, so a success without it is unknown.
+func (c *rundeckClient) result(ctx context.Context, e *execution) outcome {
+	out := outcome{handle: strconv.Itoa(c.id)}
+	err := patiently(ctx, func() (err error) {
+		out.output, err = c.log(ctx)
+		return err
+	})
+	switch {
+	case e.Status != "succeeded":
+		out.problem = e.String()
+	case err != nil:
+		out.problem, out.unknown = clip(fmt.Sprintf("execution %d succeeded, but its log cannot be read: %v", c.id, err)), true
 	}
+	return out
+}
+
+// latest returns the execution, after moving id along the retries that Rundeck has started.
+func (c *rundeckClient) latest(ctx context.Context) (*execution, error) {
+	for {
+		e := &execution{}
+		if err := c.call(ctx, http.MethodGet, fmt.Sprintf("execution/%d", c.id), nil, e); err != nil || e.Retry.ID <= c.id {
+			return e, err
+		}
+		c.id = e.Retry.ID
+	}
+}
+
+// kill aborts the execution. It fails with kind Unavailable until the execution has ended, because an abort may be only pending.
+func (c *rundeckClient) kill(ctx context.Context) error {
+	e, err := c.latest(ctx)
+	if err != nil || !e.active() {
+		return err
+	}
+	var response struct {
+		Abort struct{ Status, Reason string }
+	}
+	if err := c.call(ctx, http.MethodPost, fmt.Sprintf("execution/%d/abort", c.id), nil, &response); err != nil {
+		return err
+	}
+	return errs.New(errs.Unavailable, "the abort of execution %d has status %s", c.id, joinReasons(response.Abort.Status, response.Abort.Reason))
+}
+
+// log returns the end of the execution's log.
+func (c *rundeckClient) log(ctx context.Context) (string, error) {
+	var response struct{ Entries []struct{ Log string } }
+	err := c.call(ctx, http.MethodGet, fmt.Sprintf("execution/%d/output?lastlines=%d", c.id, rundeckLogLines), nil, &response)
 	var lines []string
-	for _, e := range output.Entries {
+	for _, e := range response.Entries {
 		lines = append(lines, e.Log)
 	}
-	return clip(strings.Join(lines, "\n"))
+	all := strings.Join(lines, "\n")
+	return clip(all[max(0, len(all)-maxOutput):]), err
 }
 
-func (r *rundeckServer) call(ctx context.Context, method, path string, body, into any) error {
-	var data []byte
+// call makes one API request. Errors that are worth a retry have kind Unavailable.
+func (c *rundeckClient) call(ctx context.Context, method, path string, body, into any) error {
+	var data bytes.Buffer
 	if body != nil {
-		var err error
-		if data, err = json.Marshal(body); err != nil {
+		if err := json.NewEncoder(&data).Encode(body); err != nil {
 			return errs.New(errs.Internal, "cannot encode a request: %w", err)
 		}
 	}
-	req, err := http.NewRequestWithContext(ctx, method, r.url+rundeckAPI+path, bytes.NewReader(data))
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.url, "/")+rundeckAPI+path, &data)
 	if err != nil {
-		return errs.New(errs.Invalid, "%s is no address", r.url)
+		return errs.New(errs.Invalid, "the step's url is not valid")
 	}
-	req.Header.Set("X-Rundeck-Auth-Token", r.token)
+	req.Header.Set("X-Rundeck-Auth-Token", c.token)
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("Content-Type", "application/json")
-	answer, status, err := send(req)
-	if err != nil {
+	response, status, err := c.x.send(req)
+	switch {
+	case err != nil:
 		return err
+	case status >= http.StatusInternalServerError:
+		return errs.New(errs.Unavailable, "%s answered %d", req.URL.Host, status)
+	case status >= http.StatusMultipleChoices:
+		var failure struct{ Message string }
+		_ = json.Unmarshal(response, &failure) // A proxy's error page is not JSON.
+		return errs.New(errs.Invalid, "%s answered %d: %s", req.URL.Host, status, cmp.Or(failure.Message, http.StatusText(status)))
 	}
-	host := req.URL.Host
-	if status >= http.StatusInternalServerError {
-		return errs.New(errs.Unavailable, "%s answers %d", host, status)
-	}
-	if status >= 300 {
-		var fault struct {
-			Message string `json:"message"`
-		}
-		_ = json.Unmarshal(answer, &fault)
-		return errs.New(errs.Invalid, "%s answers %d: %s", host, status, cmp.Or(fault.Message, http.StatusText(status)))
-	}
-	if err := json.Unmarshal(answer, into); err != nil {
-		return errs.New(errs.Invalid, "%s does not answer as Rundeck does: %w", host, err)
+	if err := json.Unmarshal(response, into); err != nil {
+		return errs.New(errs.Invalid, "cannot decode the response of %s: %w", req.URL.Host, err)
 	}
 	return nil
 }

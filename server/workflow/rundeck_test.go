@@ -2,217 +2,162 @@ package workflow
 
 import (
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"net/http"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-const deploying = `
-metadata: {name: deploy}
-spec:
-  steps:
-    - name: build
-      rundeck: {url: "https://rundeck.example", job: j, options: {version: "7"}, token: rundeck}
-`
+const (
+	build = `{name: build, rundeck: {url: "https://rundeck.example", job: j, options: {version: "7"}, token: token}}`
+	// history is how often the job has run before: more than one page of executions.
+	history = 300
+)
 
-// job is a Rundeck server with one job, that takes ten seconds.
-type job struct {
-	mu    sync.Mutex
-	begun []*begun
-	troubles
+// rundeckFaults are what goes wrong at a fakeRundeck.
+type rundeckFaults struct {
+	// slow delays the response to a start, and lost drops it.
+	slow time.Duration
+	lost bool
+	// retries is how often Rundeck retries the job, and logErrors how often the final log cannot be read.
+	retries, logErrors int
 }
 
-type troubles struct {
-	// slow is how long an answer to a start takes; lost says that it never comes. failures is how often the job fails and is tried again.
-	slow     time.Duration
-	lost     bool
-	failures int
+// fakeRundeck implements the calls that we use of Rundeck's API, for one job that takes a minute.
+type fakeRundeck struct {
+	rundeckFaults
+	mu         sync.Mutex
+	executions []*fakeExecution
 }
 
-type begun struct {
+type fakeExecution struct {
 	options map[string]string
-	at      time.Time
-	aborted bool
-	retried int
+	end     time.Time
+	// status applies from end on.
+	status string
 }
 
-func (b *begun) state(id int) map[string]any {
-	e := map[string]any{"id": id, "status": "running", "job": map[string]any{"options": b.options}}
-	switch {
-	case b.aborted:
-		e["status"] = "aborted"
-	case b.retried != 0:
-		e["status"], e["retriedExecution"] = "failed-with-retry", map[string]any{"id": b.retried}
-	case time.Since(b.at) > 10*time.Second:
-		e["status"] = "succeeded"
-	}
-	return e
-}
-
-// newJob has this package's calls end at a job that has run 300 times before.
-func newJob(t *testing.T) *job {
-	j := &job{}
-	for range 300 {
-		j.begun = append(j.begun, &begun{at: time.Now().Add(-time.Hour)})
-	}
-	before := client.Transport
-	client.Transport = j
-	t.Cleanup(func() { client.Transport = before })
-	return j
-}
-
-// RoundTrip answers as Rundeck does: what runs comes last in a list of all, and an option that the job does not have is kept.
-func (j *job) RoundTrip(req *http.Request) (*http.Response, error) {
-	var body any
-	query := req.URL.Query()
-	j.mu.Lock()
-	switch _, action := path.Split(req.URL.Path); action {
-	case "run":
-		var asked struct{ Options map[string]string }
-		if err := json.NewDecoder(req.Body).Decode(&asked); err != nil {
-			panic(err)
-		}
-		b := &begun{options: asked.Options, at: time.Now()}
-		j.begun = append(j.begun, b)
-		id := len(j.begun)
-		if j.failures > 0 {
-			j.failures--
-			b.retried = id + 1
-			j.begun = append(j.begun, &begun{options: asked.Options, at: time.Now()})
-		}
-		body = b.state(id)
-		slow, lost := j.slow, j.lost
-		j.mu.Unlock()
-		select {
-		case <-time.After(slow):
-		case <-req.Context().Done():
-			return nil, req.Context().Err()
-		}
-		j.mu.Lock()
-		if lost {
-			j.mu.Unlock()
-			return nil, errors.New("connection reset by peer")
-		}
-	case "executions":
-		var running, ended []any
-		for i, b := range slices.Backward(j.begun) {
-			if e := b.state(i + 1); e["status"] == "running" {
-				running = append(running, e)
-			} else {
-				ended = append(ended, e)
-			}
-		}
-		if query.Get("status") != "running" {
-			running = append(ended, running...)
-		}
-		most, _ := strconv.Atoi(query.Get("max"))
-		body = map[string]any{"executions": running[:min(most, len(running))]}
-	case "output":
-		body = map[string]any{"entries": []any{map[string]any{"log": "built"}}}
-	case "abort":
-		id, _ := strconv.Atoi(path.Base(path.Dir(req.URL.Path)))
-		j.begun[id-1].aborted = true
-		body = map[string]any{"abort": map[string]any{"status": "pending"}}
-	default:
-		id, _ := strconv.Atoi(action)
-		body = j.begun[id-1].state(id)
-	}
-	j.mu.Unlock()
-	data, err := json.Marshal(body)
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(string(data))), Request: req}, err
-}
-
-// deploy starts a run with a step that is the job.
-func deploy(t *testing.T) *world {
-	t.Helper()
-	w := newWorld(t, 1)
-	tx := w.store.Begin()
-	tx.Put(&provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "rundeck"}})
-	if err := tx.Commit(); err != nil {
-		t.Fatal(err)
-	}
-	w.store.Publish()
-	w.install(deploying)
-	if err := w.start("deploy", nil); err != nil {
-		t.Fatal(err)
-	}
-	return w
-}
-
-func TestRundeckStartsAJobOnceUnderAnyLeader(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		faults troubles
-		terms  time.Duration
-	}{
-		{name: "one leader", terms: time.Hour},
-		{name: "another leader every 13 s", terms: 13 * time.Second},
-		{name: "a leader ends before it has an answer", faults: troubles{slow: 5 * time.Second}, terms: 3 * time.Second},
-		{name: "an answer is lost", faults: troubles{lost: true}, terms: time.Hour},
-		{name: "Rundeck tries it again", faults: troubles{failures: 1}, terms: time.Hour},
+func (w *world) serveRundeck(faults rundeckFaults) *fakeRundeck {
+	f := &fakeRundeck{rundeckFaults: faults, executions: slices.Repeat([]*fakeExecution{{status: "succeeded"}}, history)}
+	mux := http.NewServeMux()
+	for pattern, handle := range map[string]func(*http.Request, int) any{
+		"POST /api/21/job/j/run":            f.start,
+		"GET /api/21/job/j/executions":      f.list,
+		"GET /api/21/execution/{id}":        func(_ *http.Request, id int) any { return f.info(id) },
+		"GET /api/21/execution/{id}/output": f.output,
+		"POST /api/21/execution/{id}/abort": f.abort,
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				j := newJob(t)
-				j.troubles = c.faults
-				w := deploy(t)
-				terms := c.terms
-				for range 20 {
-					end := w.lead()
-					for left := terms; left > 0 && w.store.Read().Run("deploy-1").GetEnded() == nil; left -= time.Second {
-						time.Sleep(time.Second)
-					}
-					end()
-					terms += 4 * time.Second
+		mux.HandleFunc(pattern, func(out http.ResponseWriter, r *http.Request) {
+			w.contains(r.Header.Get("X-Rundeck-Auth-Token"), "hunter2")
+			id, _ := strconv.Atoi(r.PathValue("id"))
+			f.mu.Lock()
+			body := handle(r, id)
+			f.mu.Unlock()
+			if strings.HasSuffix(pattern, "/run") && (!sleep(r.Context(), f.slow) || f.lost) || body == nil {
+				return
+			}
+			_ = json.NewEncoder(out).Encode(body)
+		})
+	}
+	w.serve(mux.ServeHTTP)
+	return f
+}
+
+func (f *fakeRundeck) info(id int) map[string]any {
+	e := f.executions[id-1]
+	info := map[string]any{"id": id, "status": e.status, "job": map[string]any{"options": e.options}}
+	if time.Now().Before(e.end) {
+		info["status"] = "running"
+	} else if e.status == "failed-with-retry" {
+		info["retriedExecution"] = map[string]any{"id": id + 1}
+	}
+	return info
+}
+
+func (f *fakeRundeck) start(r *http.Request, _ int) any {
+	var request struct{ Options map[string]string }
+	_ = json.NewDecoder(r.Body).Decode(&request)
+	id := len(f.executions) + 1
+	for range f.retries {
+		f.executions = append(f.executions, &fakeExecution{options: request.Options, status: "failed-with-retry"})
+	}
+	f.executions = append(f.executions, &fakeExecution{options: request.Options, end: time.Now().Add(time.Minute), status: "succeeded"})
+	return f.info(id)
+}
+
+// list leaves running executions off the first page unless they are asked for.
+func (f *fakeRundeck) list(r *http.Request, _ int) any {
+	var page []any
+	for id := len(f.executions); id > 0 && strconv.Itoa(len(page)) != r.FormValue("max"); id-- {
+		if info := f.info(id); (info["status"] == "running") == (r.FormValue("status") == "running") {
+			page = append(page, info)
+		}
+	}
+	return map[string]any{"executions": page}
+}
+
+func (f *fakeRundeck) output(_ *http.Request, id int) any {
+	entries := []any{map[string]any{"log": "building"}}
+	if e := f.executions[id-1]; !time.Now().Before(e.end) {
+		if f.logErrors--; f.logErrors >= 0 {
+			return nil
+		}
+		entries = append(entries, map[string]any{"log": "RUNDECK:DATA:image=app-" + e.options["version"]})
+	}
+	return map[string]any{"entries": entries}
+}
+
+func (f *fakeRundeck) abort(_ *http.Request, id int) any {
+	if e := f.executions[id-1]; e.status != "aborted" {
+		e.status, e.end = "aborted", time.Now().Add(5*time.Second)
+	}
+	return map[string]any{"abort": map[string]any{"status": "pending"}}
+}
+
+func TestRundeckJobStartsOnce(t *testing.T) {
+	for name, faults := range map[string]rundeckFaults{
+		"no fault":                            {},
+		"the leader dies before the response": {slow: 30 * time.Second},
+		"the response is lost":                {lost: true},
+		"Rundeck retries the job":             {retries: 1},
+		"the log is unavailable at first":     {logErrors: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 0, func(w *world) {
+				f := w.serveRundeck(faults)
+				w.launch(build, `{name: use, tell: '{{ output "build.image" }}'}`)
+				for range 2 {
+					time.Sleep(20 * time.Second)
+					w.failOver()
 				}
-				r := w.store.Read().Run("deploy-1")
-				if r.GetState() != Succeeded || r.GetSteps()[0].GetOutput() != "built" {
-					t.Errorf("it is %s: %s, with output %q", r.GetState(), r.GetReason(), r.GetSteps()[0].GetOutput())
-				}
-				if n := len(j.begun) - 300 - c.faults.failures; n != 1 {
-					t.Errorf("it was started %d times", n)
-				}
-				if got := j.begun[300].options["version"]; got != "7" {
-					t.Errorf("option version is %q", got)
+				w.contains(state.CurrentStep(w.run()).GetOutput(), "building")
+				w.reaches(runstate.Succeeded, "")
+				w.contains(w.notified(), "app-7")
+				if n := len(f.executions) - history - faults.retries; n != 1 {
+					t.Errorf("the job was started %d times", n)
 				}
 			})
 		})
 	}
 }
 
-func TestCancelAbortsTheExecution(t *testing.T) {
+func TestCancelAbortsTheRundeckJob(t *testing.T) {
 	for _, slow := range []time.Duration{0, 5 * time.Second} {
-		t.Run(fmt.Sprintf("the start takes %s", slow), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				j := newJob(t)
-				j.slow = slow
-				w := deploy(t)
-				defer w.lead()()
-				time.Sleep(time.Second)
-				if err := w.commit(ann, "", &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{Run: "deploy-1", Action: "cancel"}}}); err != nil {
-					t.Fatal(err)
-				}
-				// The job ends by itself after ten seconds: it must not look aborted for that.
-				j.mu.Lock()
-				j.begun[300].at = time.Now().Add(time.Hour)
-				j.mu.Unlock()
-				w.until("deploy-1", Cancelled)
-				if !j.begun[300].aborted {
-					t.Error("the execution goes on")
-				}
-			})
+		inWorld(t, 0, func(w *world) {
+			f := w.serveRundeck(rundeckFaults{slow: slow})
+			w.launch(build)
+			time.Sleep(time.Second)
+			w.must(w.steer("cancel"))
+			w.reaches(runstate.Cancelled, "")
+			if status := f.info(history + 1)["status"]; status != "aborted" {
+				t.Errorf("with a start of %s the execution is %s", slow, status)
+			}
 		})
 	}
 }

@@ -4,87 +4,36 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxMachines bounds those of one step.
+// maxMachines bounds the machines of one step.
 const maxMachines = 10000
 
-// find returns the slots that a step works on, in order of pool and index.
-func (p *planner) find(work *provisionrv1.MachineWork) ([]string, error) {
-	var names []string
-	take := func(m *provisionrv1.Machine) {
-		if phase := m.GetStatus().GetPhase(); selects(work.GetState(), phase) {
-			names = append(names, m.GetSpec().GetSlot())
+// pinMachines records in a new run which machines its steps select. A selection that depends on an earlier step, through its output
+// or a pool or machine that it may create, is left until its own step begins.
+func (p *planner) pinMachines() error {
+	mayCreate := false
+	for i, s := range p.run.GetSpec().GetSteps() {
+		mayCreate = mayCreate || s.GetApply() != "" || s.GetScale() != nil || s.GetWorkflow() != nil
+		work := s.GetMachines()
+		if work == nil || slices.ContainsFunc(append([]string{work.GetPool(), work.GetRole()}, work.GetNames()...), usesOutput.MatchString) {
+			continue
+		}
+		switch names, err := p.selectMachines(work); {
+		case err == nil:
+			p.run.Selected = append(p.run.Selected, &provisionrv1.StepMachines{Step: uint32(i), Names: names})
+		case !mayCreate || !errs.Is(err, errs.NotFound):
+			return errs.New(errs.KindOf(err), "cannot run workflow %s: step %s: %w", p.run.GetWorkflow(), s.GetName(), err)
 		}
 	}
-	for _, name := range work.GetNames() {
-		text, err := p.text(name, nil)
-		if err != nil {
-			return nil, err
-		}
-		m := p.Snapshot.MachineNamed(text)
-		if m == nil {
-			return nil, errs.New(errs.NotFound, "there is no machine %s", text)
-		}
-		take(m)
-	}
-	pool, err := p.text(work.GetPool(), nil)
-	if err != nil {
-		return nil, err
-	}
-	if pool != "" && p.Snapshot.Pool(pool) == nil {
-		return nil, errs.New(errs.NotFound, "there is no pool %s", pool)
-	}
-	role, err := p.text(work.GetRole(), nil)
-	if err != nil {
-		return nil, err
-	}
-	if pool != "" || role != "" || len(work.GetLabels()) > 0 {
-		for of := range p.Snapshot.Pools() {
-			name := of.GetMetadata().GetName()
-			if pool != "" && pool != name || role != "" && !slices.Contains(of.GetSpec().GetRoles(), role) || !has(of.GetMetadata().GetLabels(), work.GetLabels()) {
-				continue
-			}
-			for slot := range p.Snapshot.SlotsOf(name) {
-				if m := p.Snapshot.Machine(slot.GetHolder()); m != nil {
-					take(m)
-				}
-			}
-		}
-	}
-	if len(names) > maxMachines {
-		return nil, errs.New(errs.Exhausted, "a step works on %d machines at most, not on %d", maxMachines, len(names))
-	}
-	return names, nil
+	return nil
 }
 
-// selects says whether a step that wants machines in one state, or in any, takes one in a phase.
-func selects(state string, phase provisionrv1.Phase) bool {
-	switch phase {
-	case provisionrv1.Phase_PHASE_READY:
-		return state == "" || state == "ready"
-	case provisionrv1.Phase_PHASE_DEGRADED:
-		return state == "" || state == "degraded"
-	case provisionrv1.Phase_PHASE_UNREACHABLE:
-		return state == "" || state == "unreachable"
-	case provisionrv1.Phase_PHASE_CONVERGING:
-		return state == ""
-	}
-	return false
-}
-
-func has(labels, wanted map[string]string) bool {
-	for k, v := range wanted {
-		if labels[k] != v {
-			return false
-		}
-	}
-	return true
-}
-
-// found returns the machines that a step found when the run began, and whether it looked for them then.
-func (p *planner) found(step uint32) (names []string, known bool) {
+// pinned returns the machines that pinMachines recorded for a step.
+func (p *planner) pinned(step uint32) (names []string, ok bool) {
 	for _, s := range p.run.GetSelected() {
 		if s.GetStep() == step {
 			return s.GetNames(), true
@@ -93,46 +42,87 @@ func (p *planner) found(step uint32) (names []string, known bool) {
 	return nil, false
 }
 
-// selected returns the machines of a step that begins: those that it found when the run began, or finds now where that depended on
-// the output of another.
-func (p *planner) selected(step uint32, work *provisionrv1.MachineWork) ([]*provisionrv1.MachineRun, error) {
-	names, known := p.found(step)
-	if !known {
-		var err error
-		if names, err = p.find(work); err != nil {
-			return nil, err
-		}
+// stepMachines returns the machines of the step that is beginning.
+func (p *planner) stepMachines() (machines []*provisionrv1.MachineRun, err error) {
+	names, ok := p.pinned(p.step.GetStep())
+	if !ok {
+		names, err = p.selectMachines(p.spec().GetMachines())
 	}
-	var all []*provisionrv1.MachineRun
 	for _, name := range names {
-		m := &provisionrv1.MachineRun{Name: name, State: Pending, Attempt: 1}
-		if machine := p.Snapshot.MachineNamed(name); !gone(machine) {
-			m.Id = machine.GetMetadata().GetName()
-		} else {
-			m.State, m.Reason = Skipped, "it has gone since the run began"
-		}
-		all = append(all, m)
+		id := p.snapshot.MachineNamed(name).GetMetadata().GetName()
+		machines = append(machines, &provisionrv1.MachineRun{Id: id, Name: name, State: runstate.Pending, Attempt: 1})
 	}
-	return all, nil
+	return machines, err
 }
 
-// WithMachines notes in a run that is to begin which machines its steps find.
-func WithMachines(v View, run *provisionrv1.WorkflowRun) error {
-	p := &planner{View: v, run: run}
-	for i, s := range run.GetSpec().GetSteps() {
-		if s.GetMachines() == nil || dependent(s.GetMachines()) {
+// selectMachines returns the names of the machines that work selects now, each once: those that it names, then those of its pools.
+func (p *planner) selectMachines(work *provisionrv1.MachineWork) ([]string, error) {
+	r := p.renderer(nil)
+	named, pool, role := r.list(work.GetNames()), r.text(work.GetPool()), r.text(work.GetRole())
+	switch {
+	case r.err != nil:
+		return nil, r.err
+	case work.GetPool() != "" && p.snapshot.Pool(pool) == nil:
+		return nil, errs.New(errs.NotFound, "cannot find pool %q", pool)
+	case work.GetRole() != "" && role == "":
+		return nil, errs.New(errs.Invalid, "the role %s is empty", work.GetRole())
+	}
+	var machines []*provisionrv1.Machine
+	for _, name := range named {
+		m := p.snapshot.MachineNamed(name)
+		if m == nil {
+			return nil, errs.New(errs.NotFound, "cannot find machine %q", name)
+		}
+		machines = append(machines, m)
+	}
+	if pool != "" || role != "" || len(work.GetLabels()) > 0 {
+		machines = append(machines, membersOf(p.snapshot, pool, role, work.GetLabels())...)
+	}
+	var names []string
+	seen := map[string]bool{}
+	for _, m := range machines {
+		name := nameOf(p.snapshot, m)
+		if !seen[name] && (work.GetState() == "" || work.GetState() == state.PhaseName(m.GetStatus().GetPhase())) {
+			seen[name], names = true, append(names, name)
+		}
+	}
+	if len(names) > maxMachines {
+		return nil, errs.New(errs.Exhausted, "%d machines are selected, and the limit is %d", len(names), maxMachines)
+	}
+	return names, nil
+}
+
+// membersOf returns the machines that should be running in the matching pools. An empty name or role matches every pool.
+func membersOf(s *state.Snapshot, name, role string, labels map[string]string) []*provisionrv1.Machine {
+	var machines []*provisionrv1.Machine
+	for pool := range s.Pools() {
+		meta := pool.GetMetadata()
+		if name != "" && name != meta.GetName() || role != "" && !slices.Contains(pool.GetSpec().GetRoles(), role) || !hasLabels(meta, labels) {
 			continue
 		}
-		names, err := p.find(s.GetMachines())
-		if err != nil {
-			return errs.New(errs.KindOf(err), "cannot begin: step %s: %w", s.GetName(), err)
+		for slot := range s.SlotsOf(meta.GetName()) {
+			switch m := s.Machine(slot.GetHolder()); m.GetStatus().GetPhase() {
+			case provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE:
+				machines = append(machines, m)
+			}
 		}
-		run.Selected = append(run.Selected, &provisionrv1.StepMachines{Step: uint32(i), Names: names})
 	}
-	return nil
+	return machines
 }
 
-// dependent says whether a selection depends on what steps print.
-func dependent(w *provisionrv1.MachineWork) bool {
-	return slices.ContainsFunc(append([]string{w.GetPool(), w.GetRole()}, w.GetNames()...), asksOutput)
+func hasLabels(meta *provisionrv1.Metadata, labels map[string]string) bool {
+	for key, value := range labels {
+		if have, ok := meta.GetLabels()[key]; !ok || have != value {
+			return false
+		}
+	}
+	return true
+}
+
+// nameOf returns a name that resolves to m: its slot, or its id if the slot belongs to another machine.
+func nameOf(s *state.Snapshot, m *provisionrv1.Machine) string {
+	if slot := m.GetSpec().GetSlot(); s.Slot(slot).GetHolder() == m.GetMetadata().GetName() {
+		return slot
+	}
+	return m.GetMetadata().GetName()
 }

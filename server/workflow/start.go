@@ -1,104 +1,99 @@
 package workflow
 
 import (
+	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// asksOutput says whether a template needs what a step prints.
-func asksOutput(template string) bool {
-	return strings.Contains(template, "{{") && strings.Contains(template, "output")
-}
+// maxParameter bounds the value of a parameter, in bytes.
+const maxParameter = 4096
 
-// Prepare returns a run to begin, with its parameters complete and its machines found, or why it cannot begin.
-func Prepare(v View, name string, given map[string]string, starter *provisionrv1.Caller) (*provisionrv1.WorkflowRun, error) {
-	w := v.Snapshot.Workflow(name)
+// Prepare returns the command that starts a workflow, with its parameters completed and its machines selected. It checks the
+// starter's role, the parameters, and that every approval can be passed.
+func Prepare(s *state.Snapshot, name string, given map[string]string, starter *provisionrv1.Caller) (*raftlogv1.StartRun, error) {
+	w := s.Workflow(name)
 	if w == nil {
-		return nil, errs.New(errs.NotFound, "cannot find workflow %q", name).WithHint("`provisionr workflow list` shows them")
+		return nil, errs.New(errs.NotFound, "cannot find workflow %q", name).WithHint("`provisionr workflow list` shows the installed and the built-in workflows")
 	}
-	if least := state.RoleOf(w.GetSpec().GetRole()); starter.GetRole() < least {
-		return nil, errs.New(errs.Denied, "cannot run workflow %s: it takes the role %s", name, state.RoleName(least))
+	if required := state.RoleOf(w.GetSpec().GetRole()); starter.GetRole() < required {
+		return nil, errs.New(errs.Denied, "cannot run workflow %s: it requires the role %s", name, state.RoleName(required))
 	}
-	parameters, err := complete(v.Snapshot, w, given)
+	parameters, err := completeParameters(s, w.GetSpec().GetParameters(), given)
 	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot run workflow %s: %w", name, err).WithHint("%s", listParameters(w))
+	}
+	run := &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: name}, Workflow: name, Spec: w.GetSpec(), Parameters: parameters, Starter: starter}
+	p := &planner{view: view{snapshot: s}, run: run}
+	if err := p.pinMachines(); err != nil {
 		return nil, err
 	}
-	run := &provisionrv1.WorkflowRun{
-		Metadata: &provisionrv1.Metadata{Name: name}, Workflow: name, Spec: w.GetSpec(), Parameters: parameters, Starter: starter,
-	}
-	if err := WithMachines(v, run); err != nil {
+	if err := checkApprovers(s, run); err != nil {
 		return nil, err
 	}
-	if why := Passable(v.Snapshot, run); why != "" {
-		return nil, errs.New(errs.Conflict, "cannot run workflow %s: it would never end: %s", name, why).
-			WithHint("change the approval, or let others have the role")
-	}
-	return run, nil
+	return &raftlogv1.StartRun{Run: run, Generation: w.GetMetadata().GetGeneration()}, nil
 }
 
-// complete checks the values of parameters, and fills in the defaults of those that are not given.
-func complete(s *state.Snapshot, w *provisionrv1.Workflow, given map[string]string) (map[string]string, error) {
-	all, name := map[string]string{}, w.GetMetadata().GetName()
-	for key := range given {
-		if !slices.ContainsFunc(w.GetSpec().GetParameters(), func(p *provisionrv1.WorkflowParameter) bool { return p.GetName() == key }) {
-			return nil, errs.New(errs.Invalid, "workflow %s has no parameter %q", name, key).WithHint("%s", hint(w))
+// completeParameters validates the given values and adds the defaults of the others.
+func completeParameters(s *state.Snapshot, declared []*provisionrv1.WorkflowParameter, given map[string]string) (map[string]string, error) {
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if !slices.ContainsFunc(declared, func(p *provisionrv1.WorkflowParameter) bool { return p.GetName() == name }) {
+			return nil, fmt.Errorf("it has no parameter %q", name)
 		}
 	}
-	for _, p := range w.GetSpec().GetParameters() {
-		key := p.GetName()
-		value, ok := given[key]
+	values := map[string]string{}
+	for _, p := range declared {
+		value, ok := given[p.GetName()]
 		if !ok {
 			if p.Default == nil {
-				return nil, errs.New(errs.Invalid, "workflow %s needs a value for the parameter %s", name, key).WithHint("%s", hint(w))
+				return nil, fmt.Errorf("parameter %s is required", p.GetName())
 			}
 			value = p.GetDefault()
 		}
-		if why := mismatch(s, p, value); why != "" {
-			return nil, errs.New(errs.Invalid, "%q is no value for the parameter %s: %s", value, key, why)
+		if err := checkParameter(s, p, value); err != nil {
+			return nil, fmt.Errorf("parameter %s: %w", p.GetName(), err)
 		}
-		all[key] = value
+		values[p.GetName()] = value
 	}
-	return all, nil
+	return values, nil
 }
 
-func mismatch(s *state.Snapshot, p *provisionrv1.WorkflowParameter, value string) string {
-	if choices := p.GetChoices(); len(choices) > 0 && !slices.Contains(choices, value) {
-		return "it is one of " + strings.Join(choices, ", ")
+func checkParameter(s *state.Snapshot, p *provisionrv1.WorkflowParameter, value string) error {
+	_, notNumber := strconv.ParseFloat(value, 64)
+	switch {
+	case len(value) > maxParameter:
+		return fmt.Errorf("the value is longer than %d bytes", maxParameter)
+	case strings.ContainsRune(value, 0):
+		return errors.New("the value contains a NUL byte")
+	case len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), value):
+		return fmt.Errorf("%q is not one of %s", value, strings.Join(p.GetChoices(), ", "))
+	case p.GetType() == "number" && notNumber != nil:
+		return fmt.Errorf("%q is not a number", value)
+	case p.GetType() == "pool" && s.Pool(value) == nil, p.GetType() == "machine" && s.MachineNamed(value) == nil:
+		return fmt.Errorf("cannot find %s %q", p.GetType(), value)
 	}
-	switch p.GetType() {
-	case "number":
-		if _, err := strconv.ParseFloat(value, 64); err != nil {
-			return "it is a number"
-		}
-	case "pool":
-		if s.Pool(value) == nil {
-			return "there is no such pool"
-		}
-	case "machine":
-		if s.MachineNamed(value) == nil {
-			return "there is no such machine"
-		}
-	}
-	return ""
+	return nil
 }
 
-// hint names the parameters of a workflow.
-func hint(w *provisionrv1.Workflow) string {
+func listParameters(w *provisionrv1.Workflow) string {
 	var names []string
 	for _, p := range w.GetSpec().GetParameters() {
-		key := p.GetName()
+		name := p.GetName()
 		if p.Default == nil {
-			key += " (required)"
+			name += " (required)"
 		}
-		names = append(names, key)
+		names = append(names, name)
 	}
 	if len(names) == 0 {
-		return "it has none"
+		return "it takes no parameters"
 	}
-	return "it has " + strings.Join(names, ", ")
+	return "its parameters are " + strings.Join(names, ", ")
 }

@@ -3,7 +3,8 @@ package workflow
 import (
 	"context"
 	"fmt"
-	"strings"
+	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -15,125 +16,173 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// late is how long after its time a schedule still starts a run.
-const late = time.Minute
+// scheduleGrace is how long after its time a schedule still starts a run.
+const scheduleGrace = time.Minute
 
-// NextRun returns when the next schedule of a workflow fires; zero where none does.
-func NextRun(w *provisionrv1.Workflow, after time.Time) (next time.Time) {
-	for _, t := range w.GetSpec().GetTriggers() {
-		if t.GetSchedule() == "" {
-			continue
-		}
-		if s, err := schedule.Parse(t.GetSchedule(), t.GetTimezone()); err == nil {
-			if at := s.Next(after); !at.IsZero() && (next.IsZero() || at.Before(next)) {
-				next = at
+// schedules yields the schedules of a workflow by the index of their trigger.
+func schedules(w *provisionrv1.Workflow) iter.Seq2[int, schedule.Schedule] {
+	return func(yield func(int, schedule.Schedule) bool) {
+		for i, t := range w.GetSpec().GetTriggers() {
+			// Manifests are validated, so only event triggers fail to parse.
+			if s, err := schedule.Parse(t.GetSchedule(), t.GetTimezone()); err == nil && !yield(i, s) {
+				return
 			}
 		}
+	}
+}
+
+// NextRun returns the first scheduled time of a workflow after the given one, or zero if there is none.
+func NextRun(w *provisionrv1.Workflow, after time.Time) (next time.Time) {
+	for _, s := range schedules(w) {
+		next = earliest(next, s.Next(after))
 	}
 	return next
 }
 
-// triggers starts what is to start by itself, and returns when to look again at the latest. What was seen is noted with the start, in
-// one command: each event and each time starts one run, under whatever leader.
-func (t *term) triggers(ctx context.Context, s *state.Snapshot, now time.Time) (wake time.Time) {
+// firing is a run that a trigger wants to start.
+type firing struct {
+	trigger    int
+	parameters map[string]string
+	// key is derived from the event or the time, so a leader that fails before it has moved the cursor causes no second run.
+	key, cause string
+}
+
+// fireTriggers starts the runs that are due, and returns when the next pass is due at the latest. A start that fails to commit, as
+// at the limit of active runs, leaves the workflow's cursor in place and is tried again.
+func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
+	s, now := t.Store.Read(), time.Now()
+	scanned := map[string]uint64{}
 	for w := range s.Workflows() {
-		if len(w.GetSpec().GetTriggers()) == 0 {
+		name, status := w.GetMetadata().GetName(), w.GetStatus()
+		cursor := &raftlogv1.SeeTriggers{Workflow: name, Event: status.GetSeenEvent(), Time: status.GetSeenTime()}
+		firings, index := eventFirings(s, w, max(cursor.Event, t.scanned[name]))
+		if len(firings) > 0 {
+			cursor.Event = index
+		} else {
+			scanned[name] = index
+		}
+		if next := NextRun(w, cursor.Time.AsTime()); !next.IsZero() && !next.After(now) {
+			due, missed := scheduleFirings(s, w, now)
+			firings, cursor.Missed, cursor.Time = append(firings, due...), missed, timestamppb.New(now)
+		} else if len(firings) == 0 {
+			wake = earliest(wake, next)
 			continue
 		}
-		if !t.fireEvent(ctx, s, w) {
-			t.fireTime(ctx, s, w, now)
-		}
-		if next := NextRun(w, w.GetStatus().GetSeenTime().AsTime()); !next.IsZero() && (wake.IsZero() || next.Before(wake)) {
-			wake = next
+		if err := t.fire(ctx, s, w, firings, cursor); err != nil {
+			t.Logger.Debug("a trigger has to wait", "workflow", name, "error", err)
+			wake = earliest(wake, now.Add(retryInterval))
 		}
 	}
+	t.scanned = scanned
 	return wake
 }
 
-// fireEvent starts a run for the oldest event that a workflow has not seen and wants.
-func (t *term) fireEvent(ctx context.Context, s *state.Snapshot, w *provisionrv1.Workflow) bool {
-	wants := false
-	for _, trigger := range w.GetSpec().GetTriggers() {
-		wants = wants || trigger.GetEvent() != ""
+// fire starts runs and then commits the cursor, together with the reasons why any of them cannot start.
+func (t *term) fire(ctx context.Context, s *state.Snapshot, w *provisionrv1.Workflow, firings []firing, cursor *raftlogv1.SeeTriggers) error {
+	name := w.GetMetadata().GetName()
+	starter := &provisionrv1.Caller{Name: name, Kind: "workflow", Role: state.RoleOf(w.GetSpec().GetRole())}
+	for _, f := range firings {
+		if s.RunWithKey(name, f.key) != nil {
+			continue
+		}
+		start, err := Prepare(s, name, f.parameters, starter)
+		if err != nil {
+			cursor.Missed = append(cursor.Missed, fmt.Sprintf("%s: %v", f.cause, err))
+			continue
+		}
+		if t.Store.Read().RunLimitReached() { // Asking first keeps refused commands out of the log.
+			return errs.New(errs.Exhausted, "%d runs are active", state.MaxActiveRuns)
+		}
+		start.Run.Key, start.Run.Cause, start.Trigger = f.key, f.cause, new(uint32(f.trigger))
+		if err := t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}}); err != nil {
+			return err
+		}
 	}
-	if !wants {
-		return false
+	return t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SeeTriggers{SeeTriggers: cursor}})
+}
+
+// eventFirings returns the firings of the first log entry after an index that has any, and the index up to which it looked. One
+// entry can hold many events.
+func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (firings []firing, index uint64) {
+	index = after
+	triggers := w.GetSpec().GetTriggers()
+	if len(triggers) == 0 {
+		return nil, index
 	}
-	for e := range s.Events(w.GetStatus().GetSeenEvent()) {
-		for _, trigger := range w.GetSpec().GetTriggers() {
-			if trigger.GetEvent() != e.GetReason() || trigger.GetPool() != "" && trigger.GetPool() != e.GetPool() {
-				continue
-			}
-			values := map[string]string{}
-			for name, value := range trigger.GetParameters() {
-				switch value {
-				case "POOL":
-					value = e.GetPool()
-				case "MACHINE":
-					value = e.GetSlot()
-				}
-				values[name] = value
-			}
-			key := fmt.Sprintf("event-%d-%d-%d", e.GetVersion().GetIncarnation(), e.GetVersion().GetIndex(), e.GetVersion().GetSub())
-			if e.GetReason() == state.Draining {
-				key = state.LeavingKey(e.GetMachine(), e.GetTime().AsTime())
-			}
-			t.fire(ctx, s, w, values, strings.TrimSuffix(fmt.Sprintf("event %s: %s", e.GetReason(), e.GetMessage()), ": "), key,
-				&raftlogv1.SeeTriggers{Workflow: w.GetMetadata().GetName(), Event: e.GetVersion().GetIndex(), Time: w.GetStatus().GetSeenTime()})
+	for e := range s.Events(after) {
+		v := e.GetVersion()
+		if len(firings) > 0 && v.GetIndex() != index {
+			break
+		}
+		index = v.GetIndex()
+		i := slices.IndexFunc(triggers, func(t *provisionrv1.WorkflowTrigger) bool { return state.Triggers(t, e.GetReason(), e.GetPool()) })
+		if i < 0 || causedBy(s, e, w) {
+			continue
+		}
+		key := fmt.Sprintf("event-%d-%d-%d", v.GetIncarnation(), v.GetIndex(), v.GetSub())
+		if e.GetReason() == state.Draining {
+			key = state.LeavingKey(e.GetMachine(), e.GetTime().AsTime())
+		}
+		cause := joinReasons("event "+triggers[i].GetEvent(), e.GetMessage())
+		firings = append(firings, firing{trigger: i, parameters: eventParameters(s, triggers[i], e), key: key, cause: cause})
+	}
+	return firings, index
+}
+
+// causedBy reports whether an event is about a run of w or a descendant of one. It must not trigger w again.
+func causedBy(s *state.Snapshot, e *provisionrv1.Event, w *provisionrv1.Workflow) bool {
+	for r := range lineage(s, e.GetRun()) {
+		if r.GetWorkflow() == w.GetMetadata().GetName() {
 			return true
 		}
 	}
 	return false
 }
 
-// fireTime starts a run where a schedule has fired since the workflow was looked at last.
-func (t *term) fireTime(ctx context.Context, s *state.Snapshot, w *provisionrv1.Workflow, now time.Time) {
-	seen := w.GetStatus().GetSeenTime().AsTime()
-	var due time.Time
-	var of *provisionrv1.WorkflowTrigger
-	missed := 0
-	for _, trigger := range w.GetSpec().GetTriggers() {
-		if trigger.GetSchedule() == "" {
-			continue
+func eventParameters(s *state.Snapshot, t *provisionrv1.WorkflowTrigger, e *provisionrv1.Event) map[string]string {
+	values := map[string]string{}
+	for name, value := range t.GetParameters() {
+		switch value {
+		case "POOL":
+			value = e.GetPool()
+		case "MACHINE":
+			value = nameOf(s, s.Machine(e.GetMachine()))
 		}
-		times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone())
-		if err != nil {
-			continue // admission has refused it
-		}
-		for at := times.Next(seen); !at.IsZero() && !at.After(now) && missed < 1000; at = times.Next(at) {
-			if now.Sub(at) > late {
-				missed++
-				continue
-			}
-			due, of = at, trigger
-		}
+		values[name] = value
 	}
-	if missed == 0 && of == nil {
-		return
-	}
-	note := &raftlogv1.SeeTriggers{Workflow: w.GetMetadata().GetName(), Event: w.GetStatus().GetSeenEvent(), Time: timestamppb.New(now)}
-	if missed > 0 {
-		note.Missed = fmt.Sprintf("%d times of its schedule since %s passed while no server could start it", missed, seen.Format(time.RFC3339))
-	}
-	if of == nil {
-		_ = t.commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SeeTriggers{SeeTriggers: note}})
-		return
-	}
-	t.fire(ctx, s, w, of.GetParameters(), "schedule "+of.GetSchedule(), "time-"+due.UTC().Format(time.RFC3339), note)
+	return values
 }
 
-// fire starts a run. Where it cannot begin that is told, once.
-func (t *term) fire(ctx context.Context, s *state.Snapshot, w *provisionrv1.Workflow, values map[string]string, cause, key string, seen *raftlogv1.SeeTriggers) {
-	name := w.GetMetadata().GetName()
-	// Nobody is there whose rights could count: a trigger has those that the workflow asks for.
-	who := &provisionrv1.Caller{Name: name, Kind: "workflow", Role: state.RoleOf(w.GetSpec().GetRole())}
-	err := t.start(ctx, s, name, values, who, cause, key, seen)
-	if err == nil || ctx.Err() != nil || errs.Is(err, errs.Conflict) && t.Store.Read().Workflow(name).GetMetadata().GetGeneration() != w.GetMetadata().GetGeneration() {
-		return
+// scheduleFirings returns the schedules that are due now, and the reasons why scheduled times since the cursor start no run.
+func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time) (firings []firing, missed []string) {
+	oldest := now.Add(-scheduleGrace)
+	for i, times := range schedules(w) {
+		trigger := w.GetSpec().GetTriggers()[i]
+		cause := "schedule " + trigger.GetSchedule()
+		at := times.Next(w.GetStatus().GetSeenTime().AsTime())
+		if !at.IsZero() && at.Before(oldest) {
+			missed = append(missed, fmt.Sprintf("%s: no server could start it from %s until now", cause, at.UTC().Format(time.RFC3339)))
+			at = times.Next(oldest)
+		}
+		if at.IsZero() || at.After(now) {
+			continue
+		}
+		key := fmt.Sprintf("schedule-%d-%d", i, at.Unix())
+		if previous := activeRunOf(s, w, i); previous != nil && previous.GetKey() != key {
+			missed = append(missed, fmt.Sprintf("%s: its previous run %s is still %s", cause, previous.GetMetadata().GetName(), previous.GetState()))
+			continue
+		}
+		firings = append(firings, firing{trigger: i, parameters: trigger.GetParameters(), key: key, cause: cause})
 	}
-	if errs.Is(err, errs.Unavailable) {
-		return // tried again with the next look
+	return firings, missed
+}
+
+// activeRunOf returns the run that a trigger started last, or nil if that has ended.
+func activeRunOf(s *state.Snapshot, w *provisionrv1.Workflow, trigger int) *provisionrv1.WorkflowRun {
+	for _, f := range w.GetStatus().GetFirings() {
+		if r := s.Run(f.GetRun()); int(f.GetTrigger()) == trigger && r.GetEnded() == nil {
+			return r
+		}
 	}
-	seen.Missed = fmt.Sprintf("%s: %s", cause, err)
-	_ = t.commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SeeTriggers{SeeTriggers: seen}})
+	return nil
 }

@@ -2,226 +2,263 @@ package workflow
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"math/rand/v2"
+	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/spec"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-var ann = &provisionrv1.Caller{Name: "ann", Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN}
-
-// world is a cluster whose state is real, and whose machines are not.
+// world runs the real loop, reconciler and state machine over the simulated cloud, in virtual time. It has the admins ann, bob and
+// eve, and the pool web, of which one machine may be unavailable. Most helpers work on flow-1, the first run of the workflow flow.
 type world struct {
-	t     testing.TB
-	store *state.Store
-	fsm   *fsm.FSM
+	*reconciletest.World
+	t     *testing.T
+	ctx   context.Context
+	cloud *sim.Cloud
+	// killLeader ends the current leader at once, and leader waits for its goroutines.
+	killLeader context.CancelFunc
+	leader     sync.WaitGroup
+	// transport, and aroundCommit, which wraps each commit of the loop, take effect with the next leader.
+	transport    http.RoundTripper
+	aroundCommit func(commit func() error) error
 
 	mu sync.Mutex
-	// ran counts how often each command ran, by machine and command; away is how many machines had turns at most.
-	ran  map[string]int
-	done map[string]*agentv1.TaskResult
-	away int
-	// exits are the exit codes of commands, by machine and command.
-	exits map[string]int32
-	told  []string
-	// lost says that an answer gets lost on its way. It may be nil.
-	lost func() bool
-	// dies says that an agent ends while a command runs, dead how often it did, by machine and command. It may be nil.
-	dies func() bool
-	dead map[string]int
+	agents
+	notices []string
 }
 
-// newWorld has the pool web with so many ready machines, and the user ann.
-func newWorld(t testing.TB, size uint32) *world {
-	w := &world{t: t, store: state.New(), ran: map[string]int{}, dead: map[string]int{}, done: map[string]*agentv1.TaskResult{}, exits: map[string]int32{}}
-	w.fsm = fsm.New(w.store, fsm.Level, slog.New(slog.DiscardHandler))
-	tx := w.store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: fsm.Level, Incarnation: 1})
-	for _, name := range []string{"ann", "bob"} {
-		tx.Put(&provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_ADMIN}})
-	}
-	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 1}, Spec: &provisionrv1.PoolSpec{Size: size}}
-	tx.Put(pool)
-	for i := range size {
-		addMachine(tx, i+1)
-	}
-	if err := tx.Commit(); err != nil {
+func inWorld(t *testing.T, size uint32, test func(w *world)) {
+	t.Helper()
+	cloud, err := sim.New(sim.Config{ClusterID: reconciletest.ClusterID})
+	if err != nil {
 		t.Fatal(err)
 	}
-	w.store.Publish()
-	return w
-}
-
-// addMachine adds a ready machine to the pool web.
-func addMachine(tx *state.Tx, index uint32) {
-	slot := fmt.Sprintf("web-%d", index)
-	id := "m-" + slot
-	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: slot}, Pool: "web", Index: index, Holder: id, Served: true, Fqdn: slot + ".example"})
-	tx.Put(&provisionrv1.Machine{
-		Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: slot, Index: index},
-		Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, ProvenGeneration: 1, Agent: &provisionrv1.AgentStatus{BootId: "boot", Converged: true}},
+	w := &world{t: t, cloud: cloud.Cloud(), aroundCommit: func(commit func() error) error { return commit() }}
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"sim": cloud}, Tick: time.Second,
+		Instances: func() (all []reconciletest.Instance) {
+			for _, i := range w.cloud.Instances() {
+				all = append(all, reconciletest.Instance{MachineID: i.MachineID, ProviderID: i.ProviderID, Running: i.State == provider.Running})
+			}
+			return all
+		},
+		Loop: func(c *reconcile.Config) { c.Agents = w },
+	}, func(ctx context.Context, inner *reconciletest.World) {
+		w.World, w.ctx = inner, ctx
+		for _, name := range []string{"ann", "bob", "eve"} {
+			w.must(w.apply(nil, "kind: User\nmetadata: {name: "+name+"}\nspec: {role: admin}"))
+		}
+		w.SetReboots(reconciletest.Reboots{Takes: 5 * time.Second})
+		w.Pool("web", size, oneAtATime)
+		w.lead()
+		defer w.outage()
+		w.Until("the pool is ready", w.Ready("web", int(size)))
+		time.Sleep(5 * time.Second)
+		test(w)
 	})
 }
 
-func (w *world) commit(who *provisionrv1.Caller, id string, c *raftlogv1.Command) error {
+func oneAtATime(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32(1)) }
+
+// lead starts a leader.
+func (w *world) lead() {
+	ctx, kill := context.WithCancel(w.ctx)
+	w.killLeader = kill
+	server, around := w.Start(ctx, nil), w.aroundCommit
+	loop := New(Config{
+		Store: w.Store(), Agents: w, Actor: actor{w}, Transport: w.transport, VerifyLeader: server.VerifyLeader, Logger: slog.New(slog.DiscardHandler),
+		Secret: func(*provisionrv1.Secret) ([]byte, error) { return []byte("hunter2\n"), nil },
+		Commit: func(ctx context.Context, c *raftlogv1.Command) error {
+			if size := proto.Size(c); size > 8<<20 {
+				w.t.Errorf("a command of %d bytes does not fit the log", size)
+			}
+			return around(func() error {
+				_, err := server.Do(ctx, &provisionrv1.Caller{Name: "s1", Kind: "server"}, "", c)
+				return err
+			})
+		},
+		Notify: func(_ context.Context, _, text string) error {
+			w.locked(func() { w.notices = append(w.notices, text) })
+			return nil
+		},
+	})
+	w.leader.Go(func() {
+		_ = loop.Run(ctx)
+		<-server.Done()
+	})
+}
+
+// outage leaves the cluster without a leader.
+func (w *world) outage() {
+	w.killLeader()
+	w.leader.Wait()
+}
+
+func (w *world) failOver() {
+	w.outage()
+	w.lead()
+}
+
+func (w *world) locked(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
-		Id: id, Time: timestamppb.Now(), FeatureLevel: fsm.Level, Command: c, Caller: who,
-	}}})
+	f()
+}
+
+func admin(name string) *provisionrv1.Caller {
+	return &provisionrv1.Caller{Name: name, Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN}
+}
+
+func (w *world) apply(who *provisionrv1.Caller, manifest string) error {
+	objects, err := spec.Parse("test.yaml", []byte("apiVersion: provisionr/v1\n"+manifest))
 	if err != nil {
 		return err
 	}
-	results := w.fsm.Apply(w.store.Read().Version().GetIndex()+1, entry)
-	w.store.Publish()
-	if len(results) > 0 && results[0].Err != nil {
-		return results[0].Err
-	}
-	return nil
+	return w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}})
 }
 
-// install applies the manifest of a workflow.
-func (w *world) install(manifest string) {
+// manifest returns a workflow whose spec has these fields, in YAML's flow style.
+func manifest(name, fields string) string {
+	return "kind: Workflow\nmetadata: {name: " + name + "}\nspec: {" + strings.Join(strings.Fields(fields), " ") + "}"
+}
+
+func (w *world) install(name, fields string) {
 	w.t.Helper()
-	objects, err := spec.Parse("workflow.yaml", []byte("apiVersion: provisionr/v1\nkind: Workflow\n"+manifest))
-	if err == nil {
-		err = w.commit(ann, "", &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}})
+	w.must(w.apply(admin("ann"), manifest(name, fields)))
+}
+
+func (w *world) start(name string, parameters map[string]string) error {
+	start, err := Prepare(w.Read(), name, parameters, admin("ann"))
+	if err != nil {
+		return err
 	}
+	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
+}
+
+// launch installs the workflow flow with these steps, and starts it as ann.
+func (w *world) launch(steps ...string) {
+	w.t.Helper()
+	w.install("flow", "steps: ["+strings.Join(steps, ", ")+"]")
+	w.must(w.start("flow", nil))
+}
+
+// onWeb returns a step named work on the machines of the pool web.
+func onWeb(fields string) string { return "{name: work, machines: {pool: web, " + fields + "}}" }
+
+// addSecret adds the secret token. Its value is hunter2.
+func (w *world) addSecret() {
+	tx := w.Store().Begin()
+	tx.Put(&provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "token"}})
+	w.must(tx.Commit())
+	w.Store().Publish()
+}
+
+func (w *world) steer(action string) error {
+	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{Run: "flow-1", Action: action}}})
+}
+
+func (w *world) answer(who *provisionrv1.Caller, approved bool, comment string, shown ...string) error {
+	return w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
+		Run: "flow-1", Shown: shown, Answer: &provisionrv1.ApprovalAnswer{Approved: approved, Comment: comment},
+	}}})
+}
+
+func (w *world) approve(name string) error      { return w.answer(admin(name), true, "") }
+func (w *world) run() *provisionrv1.WorkflowRun { return w.Read().Run("flow-1") }
+func (w *world) id(slot string) string          { return w.Read().Slot(slot).GetHolder() }
+
+// destroy ends a machine behind the cluster's back.
+func (w *world) destroy(slot string) {
+	w.cloud.Change(w.id(slot), func(*sim.Instance) bool { return true })
+}
+
+func (w *world) events(reason string) (messages []string) {
+	for e := range w.Read().Events(0) {
+		if e.GetReason() == reason {
+			messages = append(messages, e.GetMessage())
+		}
+	}
+	return messages
+}
+
+// reaches waits until flow-1 has a state, and checks that its reason contains a text.
+func (w *world) reaches(want, reason string) *provisionrv1.WorkflowRun {
+	w.t.Helper()
+	for end := time.Now().Add(time.Hour); w.run().GetState() != want; time.Sleep(100 * time.Millisecond) {
+		if runstate.Final(w.run().GetState()) || time.Now().After(end) {
+			w.t.Fatalf("the run is %s (%s), want %s\n%v\n%s", w.run().GetState(), w.run().GetReason(), want, state.CurrentStep(w.run()), w.Describe())
+		}
+	}
+	w.contains(w.run().GetReason(), reason)
+	return w.run()
+}
+
+// ran checks all the commands that machines have started, in order.
+func (w *world) ran(want ...string) {
+	w.t.Helper()
+	if got := w.commands(); !slices.Equal(got, want) {
+		w.t.Errorf("ran %q, want %q", got, want)
+	}
+}
+
+func (w *world) untilStarted(command string) {
+	w.t.Helper()
+	w.Until(command+" has started", func(*state.Snapshot) bool { return slices.Contains(w.commands(), command) })
+}
+
+func (w *world) notified() (text string) {
+	time.Sleep(time.Second)
+	w.locked(func() { text = strings.Join(w.notices, "\n") })
+	return text
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// start starts a workflow as ann.
-func (w *world) start(name string, parameters map[string]string) error {
-	run, err := Prepare(View{Snapshot: w.store.Read(), Now: time.Now()}, name, parameters, ann)
-	if err != nil {
-		return err
-	}
-	return w.commit(ann, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: &raftlogv1.StartRun{
-		Run: run, Generation: w.store.Read().Workflow(name).GetMetadata().GetGeneration(),
-	}}})
-}
-
-// Ask implements Agents as an agent does: a task runs once.
-func (w *world) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	task := ask.GetTask()
-	if task == nil {
-		return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: &agentv1.Examination{
-			Last: id == "m-web-1", Outcomes: []*agentv1.CheckOutcome{{Holds: true, Found: "yes"}},
-		}}}, nil
-	}
-	if w.done[task.GetId()] == nil {
-		what := strings.TrimPrefix(id, "m-") + " " + strings.Join(task.GetCommand(), " ")
-		if task.GetCancel() {
-			return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: &agentv1.TaskResult{State: "ended", Error: "cancelled"}}}, nil
-		}
-		w.ran[what]++
-		away := 0
-		for m := range w.store.Read().Machines() {
-			if m.GetStatus().GetTurn() != nil {
-				away++
-			}
-		}
-		w.away = max(w.away, away)
-		if w.dies != nil && w.dies() {
-			w.dead[what]++
-			w.done[task.GetId()] = &agentv1.TaskResult{State: "unknown", Error: "the agent ended"}
-			return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: w.done[task.GetId()]}}, nil
-		}
-		w.done[task.GetId()] = &agentv1.TaskResult{State: "ended", Exit: w.exits[what], Output: []byte("said by " + id + "\n")}
-	}
-	if w.lost != nil && w.lost() {
-		return nil, errs.New(errs.Canceled, "the session ended")
-	}
-	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: w.done[task.GetId()]}}, nil
-}
-
-// Verify implements Agents.
-func (w *world) Verify(context.Context, string) error { return nil }
-
-// turns gives and ends turns as package change has the leader do it, one at a time.
-func (w *world) turns(ctx context.Context) {
-	for ctx.Err() == nil {
-		changed := w.store.Watch(state.TableRuns, state.TableMachines)
-		s := w.store.Read()
-		works := s.Works()
-		for m := range s.Machines() {
-			id := m.GetMetadata().GetName()
-			work, wanted := works[id]
-			switch turn := m.GetStatus().GetTurn(); {
-			case turn == nil && wanted && !work.Settles:
-				_ = w.commit(nil, "", &raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
-					Id: id, Reason: "run", Deadline: timestamppb.New(time.Now().Add(time.Hour)),
-				}}})
-			case turn != nil && (!wanted || work.Settles):
-				_ = w.commit(nil, "", &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: id, Since: turn.GetSince()}}})
-			}
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// lead has a leader work until the returned function ends it.
-func (w *world) lead() (end func()) {
-	ctx, cancel := context.WithCancel(w.t.Context())
-	var all sync.WaitGroup
-	loop := New(Config{
-		Store: w.store, Agents: w, Secret: func(*provisionrv1.Secret) ([]byte, error) { return []byte("hunter2"), nil }, Logger: slog.New(slog.DiscardHandler),
-		VerifyLeader: func(context.Context) error { return nil },
-		Commit:       func(_ context.Context, id string, c *raftlogv1.Command) error { return w.commit(nil, id, c) },
-		Tell: func(_ context.Context, _, text string) error {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.told = append(w.told, text)
-			return nil
-		},
-	})
-	all.Go(func() { _ = loop.Run(ctx) })
-	all.Go(func() { w.turns(ctx) })
-	return func() {
-		cancel()
-		all.Wait()
-	}
-}
-
-// until waits for a run to have one of some states.
-func (w *world) until(run string, states ...string) *provisionrv1.WorkflowRun {
+func (w *world) refused(err error, want string) {
 	w.t.Helper()
-	for range 100000 {
-		r := w.store.Read().Run(run)
-		for _, s := range states {
-			if r.GetState() == s {
-				return r
-			}
-		}
-		time.Sleep(100 * time.Millisecond)
+	if err == nil || !strings.Contains(err.Error(), want) {
+		w.t.Errorf("got %v, want an error with %q", err, want)
 	}
-	r := w.store.Read().Run(run)
-	w.t.Fatalf("run %s is %s: %s", run, r.GetState(), r.GetReason())
-	return nil
 }
 
-func chance(seed uint64, in int) func() bool {
-	r := rand.New(rand.NewPCG(seed, 1))
-	return func() bool { return r.IntN(in) == 0 }
+func (w *world) contains(got, want string) {
+	w.t.Helper()
+	if !strings.Contains(got, want) {
+		w.t.Errorf("got %q, want it to contain %q", got, want)
+	}
+}
+
+// actor commits what the API would.
+type actor struct{ w *world }
+
+func (a actor) Scale(_ context.Context, who *provisionrv1.Caller, _, pool string, size uint32) error {
+	return a.w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: pool, Size: size}}})
+}
+
+func (a actor) Apply(_ context.Context, who *provisionrv1.Caller, _, manifest string) ([]string, error) {
+	return nil, a.w.apply(who, manifest)
+}
+
+func (a actor) Remove(_ context.Context, who *provisionrv1.Caller, _, id string) error {
+	return a.w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMachine{RemoveMachine: &raftlogv1.RemoveMachine{Id: id}}})
 }

@@ -2068,10 +2068,7 @@ type Examine struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Checks []*Check               `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
 	// The pool's rollout.last command, if any.
-	Last []string `protobuf:"bytes,2,rep,name=last,proto3" json:"last,omitempty"`
-	// The pool's rollout.beforeLeaving command, limited by leave_within. Never combined with checks or last.
-	Leave         []string             `protobuf:"bytes,3,rep,name=leave,proto3" json:"leave,omitempty"`
-	LeaveWithin   *durationpb.Duration `protobuf:"bytes,4,opt,name=leave_within,json=leaveWithin,proto3" json:"leave_within,omitempty"`
+	Last          []string `protobuf:"bytes,2,rep,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2116,20 +2113,6 @@ func (x *Examine) GetChecks() []*Check {
 func (x *Examine) GetLast() []string {
 	if x != nil {
 		return x.Last
-	}
-	return nil
-}
-
-func (x *Examine) GetLeave() []string {
-	if x != nil {
-		return x.Leave
-	}
-	return nil
-}
-
-func (x *Examine) GetLeaveWithin() *durationpb.Duration {
-	if x != nil {
-		return x.LeaveWithin
 	}
 	return nil
 }
@@ -6078,12 +6061,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\x9a\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"F\n" +
 	"\aExamine\x12'\n" +
 	"\x06checks\x18\x01 \x03(\v2\x0f.agent.v1.CheckR\x06checks\x12\x12\n" +
-	"\x04last\x18\x02 \x03(\tR\x04last\x12\x14\n" +
-	"\x05leave\x18\x03 \x03(\tR\x05leave\x12<\n" +
-	"\fleave_within\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vleaveWithin\"U\n" +
+	"\x04last\x18\x02 \x03(\tR\x04last\"U\n" +
 	"\vExamination\x122\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x16.agent.v1.CheckOutcomeR\boutcomes\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\bR\x04last\"N\n" +
@@ -6597,68 +6578,67 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	79, // 38: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
 	79, // 39: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
 	31, // 40: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	80, // 41: agent.v1.Examine.leave_within:type_name -> google.protobuf.Duration
-	30, // 42: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	80, // 43: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	79, // 44: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	79, // 45: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	14, // 46: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	35, // 47: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	42, // 48: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	74, // 49: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	39, // 50: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	75, // 51: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	41, // 52: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	44, // 53: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	45, // 54: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	55, // 55: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	56, // 56: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	80, // 57: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	57, // 58: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	60, // 59: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	76, // 60: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	46, // 61: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	47, // 62: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	48, // 63: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	77, // 64: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	49, // 65: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	50, // 66: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	51, // 67: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	52, // 68: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	54, // 69: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	5,  // 70: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	31, // 71: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	78, // 72: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	53, // 73: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	58, // 74: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	58, // 75: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	59, // 76: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	62, // 77: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	66, // 78: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	67, // 79: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	64, // 80: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	0,  // 81: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	79, // 82: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	80, // 83: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	11, // 84: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	12, // 85: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	15, // 86: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	1,  // 87: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	4,  // 88: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	7,  // 89: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	9,  // 90: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	13, // 91: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	13, // 92: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	16, // 93: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	2,  // 94: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	6,  // 95: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	8,  // 96: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	10, // 97: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	91, // [91:98] is the sub-list for method output_type
-	84, // [84:91] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	30, // 41: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	80, // 42: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	79, // 43: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	79, // 44: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	14, // 45: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	35, // 46: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	42, // 47: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	74, // 48: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	39, // 49: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	75, // 50: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	41, // 51: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	44, // 52: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	45, // 53: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	55, // 54: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	56, // 55: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	80, // 56: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	57, // 57: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	60, // 58: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	76, // 59: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	46, // 60: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	47, // 61: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	48, // 62: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	77, // 63: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	49, // 64: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	50, // 65: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	51, // 66: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	52, // 67: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	54, // 68: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	5,  // 69: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	31, // 70: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	78, // 71: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	53, // 72: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	58, // 73: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	58, // 74: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	59, // 75: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	62, // 76: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	66, // 77: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	67, // 78: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	64, // 79: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	0,  // 80: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	79, // 81: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	80, // 82: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	11, // 83: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	12, // 84: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	15, // 85: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	1,  // 86: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	4,  // 87: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	7,  // 88: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	9,  // 89: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	13, // 90: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	13, // 91: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	16, // 92: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	2,  // 93: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	6,  // 94: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	8,  // 95: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	10, // 96: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	90, // [90:97] is the sub-list for method output_type
+	83, // [83:90] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }

@@ -5358,14 +5358,15 @@ func (x *ListWorkflowsResponse) GetVersion() *Version {
 	return nil
 }
 
-// WorkflowInfo is a workflow and what becomes of it.
+// WorkflowInfo is a workflow with its latest and next run.
 type WorkflowInfo struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Workflow *Workflow              `protobuf:"bytes,1,opt,name=workflow,proto3" json:"workflow,omitempty"`
-	// Next is when its next schedule fires, last its newest run.
-	Next          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
-	Last          string                 `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
-	LastState     string                 `protobuf:"bytes,4,opt,name=last_state,json=lastState,proto3" json:"last_state,omitempty"`
+	// When a schedule fires next.
+	Next *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	// The name of the latest run.
+	Last          string `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	LastState     string `protobuf:"bytes,4,opt,name=last_state,json=lastState,proto3" json:"last_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5484,9 +5485,9 @@ type RunWorkflowRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Parameters map[string]string      `protobuf:"bytes,2,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Key makes a repeated start harmless: it answers the run that was started with the same key.
+	// An idempotency key. If a run with this key exists, it is returned instead.
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// DryRun answers what would be done, and starts nothing.
+	// Describes the steps without starting a run.
 	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5553,9 +5554,9 @@ func (x *RunWorkflowRequest) GetDryRun() bool {
 type RunWorkflowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Run   *WorkflowRun           `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
-	// Started is false where the key found a run.
+	// False if the key matched an existing run.
 	Started bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
-	// Steps say, in a dry run, what each step would do, with the machines of each wave.
+	// In a dry run, a description of each step with the machines of each wave.
 	Steps         []string `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5614,11 +5615,11 @@ func (x *RunWorkflowResponse) GetSteps() []string {
 
 type ListWorkflowRunsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Workflow selects the runs of one workflow.
+	// Only runs of this workflow.
 	Workflow string `protobuf:"bytes,1,opt,name=workflow,proto3" json:"workflow,omitempty"`
-	// Active selects those that have not ended.
+	// Only runs that have not ended.
 	Active bool `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"`
-	// Limit is how many are answered. Default: 50.
+	// The maximum number of runs. Default: 50.
 	Limit         uint32      `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	Consistency   Consistency `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5738,9 +5739,9 @@ func (x *ListWorkflowRunsResponse) GetVersion() *Version {
 type GetWorkflowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Revision makes the call wait until the run has a newer one, or for wait.
+	// Waits until the run has a later revision than this.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Wait bounds it. Default and most: 60s.
+	// How long to wait. Default and maximum: 60s.
 	Wait          *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
 	Consistency   Consistency          `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5914,7 +5915,7 @@ type AnswerApprovalRequest struct {
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Approve bool                   `protobuf:"varint,2,opt,name=approve,proto3" json:"approve,omitempty"`
 	Comment string                 `protobuf:"bytes,3,opt,name=comment,proto3" json:"comment,omitempty"`
-	// Shown, where given, must be what is asked now: an answer to something else is refused.
+	// What the user was shown. If given, the answer is refused unless it matches the current request.
 	Shown         []string `protobuf:"bytes,4,rep,name=shown,proto3" json:"shown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5981,7 +5982,7 @@ func (x *AnswerApprovalRequest) GetShown() []string {
 type SteerWorkflowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Action is pause, resume, retry (the failed step, or a command of which nobody knows how it ended) or cancel.
+	// One of pause, resume, retry, skip and cancel.
 	Action        string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8277,10 +8278,10 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aapprove\x18\x02 \x01(\bR\aapprove\x12\"\n" +
 	"\acomment\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\acomment\x12\x14\n" +
-	"\x05shown\x18\x04 \x03(\tR\x05shown\"\x8c\x01\n" +
+	"\x05shown\x18\x04 \x03(\tR\x05shown\"\x92\x01\n" +
 	"\x17SteerWorkflowRunRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
-	"\x06action\x18\x02 \x01(\tB#\xbaH r\x1eR\x05pauseR\x06resumeR\x05retryR\x06cancelR\x06action\x12 \n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +
+	"\x06action\x18\x02 \x01(\tB)\xbaH&r$R\x05pauseR\x06resumeR\x05retryR\x04skipR\x06cancelR\x06action\x12 \n" +
 	"\x06reason\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x06reason\"m\n" +
 	"\x11ListEventsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x18\n" +
@@ -8443,11 +8444,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\rSecretService\x12m\n" +
 	"\vListSecrets\x12!.provisionr.v1.ListSecretsRequest\x1a\".provisionr.v1.ListSecretsResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/secrets\x12m\n" +
 	"\tPutSecret\x12\x1f.provisionr.v1.PutSecretRequest\x1a\x1c.provisionr.v1.WriteResponse\"!\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x17:\x01*\x1a\x12/v1/secrets/{name}\x12p\n" +
-	"\fDeleteSecret\x12\".provisionr.v1.DeleteSecretRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1e\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x14*\x12/v1/secrets/{name}2\x93\b\n" +
+	"\fDeleteSecret\x12\".provisionr.v1.DeleteSecretRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1e\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x14*\x12/v1/secrets/{name}2\xb4\b\n" +
 	"\x0fWorkflowService\x12u\n" +
 	"\rListWorkflows\x12#.provisionr.v1.ListWorkflowsRequest\x1a$.provisionr.v1.ListWorkflowsResponse\"\x19\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/v1/workflows\x12v\n" +
-	"\x0eDeleteWorkflow\x12$.provisionr.v1.DeleteWorkflowRequest\x1a\x1c.provisionr.v1.WriteResponse\" \xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x16*\x14/v1/workflows/{name}\x12}\n" +
-	"\vRunWorkflow\x12!.provisionr.v1.RunWorkflowRequest\x1a\".provisionr.v1.RunWorkflowResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/workflows/{name}:run\x12\x82\x01\n" +
+	"\x0eDeleteWorkflow\x12$.provisionr.v1.DeleteWorkflowRequest\x1a\x1c.provisionr.v1.WriteResponse\" \xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x16*\x14/v1/workflows/{name}\x12\x9d\x01\n" +
+	"\vRunWorkflow\x12!.provisionr.v1.RunWorkflowRequest\x1a\".provisionr.v1.RunWorkflowResponse\"G\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02=:\x01*Z\x1e\"\x1c/v1/workflows/{name}:webhook\"\x18/v1/workflows/{name}:run\x12\x82\x01\n" +
 	"\x10ListWorkflowRuns\x12&.provisionr.v1.ListWorkflowRunsRequest\x1a'.provisionr.v1.ListWorkflowRunsResponse\"\x1d\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/v1/workflow-runs\x12x\n" +
 	"\x0eGetWorkflowRun\x12$.provisionr.v1.GetWorkflowRunRequest\x1a\x1a.provisionr.v1.WorkflowRun\"$\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/workflow-runs/{name}\x12\x85\x01\n" +
 	"\x10GetWorkflowFiles\x12&.provisionr.v1.GetWorkflowFilesRequest\x1a\x1b.provisionr.v1.WorkflowFile\"*\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02 \x12\x1e/v1/workflow-runs/{name}/files0\x01\x12\x82\x01\n" +

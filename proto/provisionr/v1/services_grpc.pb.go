@@ -2306,22 +2306,22 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// WorkflowService starts, follows and steers runs of workflows. Workflows are written by Apply.
+// WorkflowService starts, inspects and controls workflow runs.
 type WorkflowServiceClient interface {
 	ListWorkflows(ctx context.Context, in *ListWorkflowsRequest, opts ...grpc.CallOption) (*ListWorkflowsResponse, error)
-	// DeleteWorkflow removes a workflow. Its runs stay, and go on.
+	// DeleteWorkflow deletes a workflow. Its runs continue and stay in the history.
 	DeleteWorkflow(ctx context.Context, in *DeleteWorkflowRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// RunWorkflow starts a run, and answers before it has ended.
+	// RunWorkflow starts a run and returns at once. The :webhook path reads the request from the query and ignores the body.
 	RunWorkflow(ctx context.Context, in *RunWorkflowRequest, opts ...grpc.CallOption) (*RunWorkflowResponse, error)
-	// ListWorkflowRuns answers runs, newest first, without what their commands printed.
+	// ListWorkflowRuns lists runs, newest first, without their output.
 	ListWorkflowRuns(ctx context.Context, in *ListWorkflowRunsRequest, opts ...grpc.CallOption) (*ListWorkflowRunsResponse, error)
-	// GetWorkflowRun answers a whole run but for the data of collected files.
+	// GetWorkflowRun returns a run without the contents of collected files. Output requires the workflow's role.
 	GetWorkflowRun(ctx context.Context, in *GetWorkflowRunRequest, opts ...grpc.CallOption) (*WorkflowRun, error)
-	// GetWorkflowFiles answers the files that a run has collected, with their data.
+	// GetWorkflowFiles streams the files that a run has collected.
 	GetWorkflowFiles(ctx context.Context, in *GetWorkflowFilesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WorkflowFile], error)
-	// AnswerApproval says yes or no to what a run asks.
+	// AnswerApproval approves or rejects a run that is waiting.
 	AnswerApproval(ctx context.Context, in *AnswerApprovalRequest, opts ...grpc.CallOption) (*WorkflowRun, error)
-	// SteerWorkflowRun pauses, resumes, retries or cancels a run.
+	// SteerWorkflowRun pauses, resumes or cancels a run, or retries or skips what blocks it.
 	SteerWorkflowRun(ctx context.Context, in *SteerWorkflowRunRequest, opts ...grpc.CallOption) (*WorkflowRun, error)
 }
 
@@ -2426,22 +2426,22 @@ func (c *workflowServiceClient) SteerWorkflowRun(ctx context.Context, in *SteerW
 // All implementations must embed UnimplementedWorkflowServiceServer
 // for forward compatibility.
 //
-// WorkflowService starts, follows and steers runs of workflows. Workflows are written by Apply.
+// WorkflowService starts, inspects and controls workflow runs.
 type WorkflowServiceServer interface {
 	ListWorkflows(context.Context, *ListWorkflowsRequest) (*ListWorkflowsResponse, error)
-	// DeleteWorkflow removes a workflow. Its runs stay, and go on.
+	// DeleteWorkflow deletes a workflow. Its runs continue and stay in the history.
 	DeleteWorkflow(context.Context, *DeleteWorkflowRequest) (*WriteResponse, error)
-	// RunWorkflow starts a run, and answers before it has ended.
+	// RunWorkflow starts a run and returns at once. The :webhook path reads the request from the query and ignores the body.
 	RunWorkflow(context.Context, *RunWorkflowRequest) (*RunWorkflowResponse, error)
-	// ListWorkflowRuns answers runs, newest first, without what their commands printed.
+	// ListWorkflowRuns lists runs, newest first, without their output.
 	ListWorkflowRuns(context.Context, *ListWorkflowRunsRequest) (*ListWorkflowRunsResponse, error)
-	// GetWorkflowRun answers a whole run but for the data of collected files.
+	// GetWorkflowRun returns a run without the contents of collected files. Output requires the workflow's role.
 	GetWorkflowRun(context.Context, *GetWorkflowRunRequest) (*WorkflowRun, error)
-	// GetWorkflowFiles answers the files that a run has collected, with their data.
+	// GetWorkflowFiles streams the files that a run has collected.
 	GetWorkflowFiles(*GetWorkflowFilesRequest, grpc.ServerStreamingServer[WorkflowFile]) error
-	// AnswerApproval says yes or no to what a run asks.
+	// AnswerApproval approves or rejects a run that is waiting.
 	AnswerApproval(context.Context, *AnswerApprovalRequest) (*WorkflowRun, error)
-	// SteerWorkflowRun pauses, resumes, retries or cancels a run.
+	// SteerWorkflowRun pauses, resumes or cancels a run, or retries or skips what blocks it.
 	SteerWorkflowRun(context.Context, *SteerWorkflowRunRequest) (*WorkflowRun, error)
 	mustEmbedUnimplementedWorkflowServiceServer()
 }

@@ -24,14 +24,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Workflow is a sequence of steps that machines do, with decisions that people take in between.
+// Workflow is a multi-step operation on machines and pools, with approvals in between.
 type Workflow struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ApiVersion string                 `protobuf:"bytes,1,opt,name=api_version,json=apiVersion,proto3" json:"api_version,omitempty"`
 	Kind       string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Metadata   *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Spec       *WorkflowSpec          `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
-	// Status is output only.
+	// Output only.
 	Status        *WorkflowStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -102,19 +102,20 @@ func (x *Workflow) GetStatus() *WorkflowStatus {
 	return nil
 }
 
-// WorkflowSpec says what a run does. Texts marked as templates may hold {{ .Params.NAME }}, {{ output "STEP" }}, {{ .Run }} and
-// {{ .Workflow }}, on a machine also {{ .Machine.Name }}, {{ .Machine.FQDN }}, {{ .Machine.Address }} and {{ .Machine.Pool }}.
+// WorkflowSpec defines what a run does. Templates may use {{ .Params.NAME }}, {{ output "STEP" }}, {{ output "STEP.KEY" }}, {{
+// .Run }} and {{ .Workflow }}, and in machine steps also {{ .Machine.Name }}, {{ .Machine.FQDN }}, {{ .Machine.Address }} and
+// {{ .Machine.Pool }}.
 type WorkflowSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Description says what the workflow is for.
+	// What the workflow is for.
 	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// Parameters are the values that a run is started with.
+	// The values that a run is started with.
 	Parameters []*WorkflowParameter `protobuf:"bytes,2,rep,name=parameters,proto3" json:"parameters,omitempty"`
-	// Steps are done one after the other.
+	// The steps, which run in order.
 	Steps []*WorkflowStep `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
-	// Triggers start runs by themselves, with the default values of the parameters.
+	// Schedules and events that start runs.
 	Triggers []*WorkflowTrigger `protobuf:"bytes,4,rep,name=triggers,proto3" json:"triggers,omitempty"`
-	// Role that is needed to start, stop and continue runs: operator or admin. Default: operator.
+	// The role required to start and control runs and to read their output: operator or admin. Default: operator.
 	Role          Role `protobuf:"varint,5,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -185,17 +186,18 @@ func (x *WorkflowSpec) GetRole() Role {
 	return Role_ROLE_UNSPECIFIED
 }
 
-// WorkflowParameter is a value that a run is started with.
+// WorkflowParameter declares a value that a run is started with.
 type WorkflowParameter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name, in templates .Params.NAME.
-	Name        string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// Templates read the value as .Params.NAME, scripts as $PARAM_NAME.
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// What the value means.
 	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// Type is text, number, pool (the name of one that exists) or machine. Default: text.
+	// One of text, number, pool and machine. A pool or machine must exist. Default: text.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// Default is used where no value is given. Without it a value is required.
+	// The value if none is given. A parameter without a default is required.
 	Default *string `protobuf:"bytes,3,opt,name=default,proto3,oneof" json:"default,omitempty"`
-	// Choices are the values that are allowed. Default: any.
+	// The allowed values. Default: any.
 	Choices       []string `protobuf:"bytes,4,rep,name=choices,proto3" json:"choices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -266,35 +268,35 @@ func (x *WorkflowParameter) GetChoices() []string {
 	return nil
 }
 
-// WorkflowStep is one thing to do: one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
+// WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
 type WorkflowStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name is unique among the steps: output "NAME" is what the step printed or was answered.
+	// A name that is unique in the workflow. Later steps read this step's output with output "NAME".
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Machines do something, all at once or in waves.
+	// Runs commands and actions on machines, all at once or in waves.
 	Machines *MachineWork `protobuf:"bytes,2,opt,name=machines,proto3" json:"machines,omitempty"`
-	// Wait waits for a condition.
+	// Waits for a condition.
 	Wait *Wait `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Approve asks people.
+	// Waits for approval.
 	Approve *Approval `protobuf:"bytes,4,opt,name=approve,proto3" json:"approve,omitempty"`
-	// Tell sends a message (a template) to those whom the servers notify, by mail or to a chat's webhook.
+	// Sends this message (a template) to the servers' notification targets: mail addresses and chat webhooks.
 	Tell string `protobuf:"bytes,5,opt,name=tell,proto3" json:"tell,omitempty"`
-	// Call sends an HTTP request.
+	// Sends an HTTP request.
 	Call *HttpCall `protobuf:"bytes,6,opt,name=call,proto3" json:"call,omitempty"`
-	// Scale changes the size of a pool and waits until it is ready.
+	// Resizes a pool and waits until it is ready.
 	Scale *ScaleTo `protobuf:"bytes,7,opt,name=scale,proto3" json:"scale,omitempty"`
-	// Apply applies a manifest (a template) and waits until its pools are ready.
+	// Applies this manifest (a template) and waits until its pools are ready.
 	Apply string `protobuf:"bytes,8,opt,name=apply,proto3" json:"apply,omitempty"`
-	// Workflow runs another workflow to its end.
+	// Runs another workflow and waits for it.
 	Workflow *Subflow `protobuf:"bytes,9,opt,name=workflow,proto3" json:"workflow,omitempty"`
-	// Rundeck runs a job of a Rundeck server to its end.
+	// Runs a Rundeck job and waits for it.
 	Rundeck *RundeckJob `protobuf:"bytes,10,opt,name=rundeck,proto3" json:"rundeck,omitempty"`
-	// If is a template: the step is left out where it gives nothing, false or 0.
+	// A template. The step is skipped if it renders as empty, false or 0.
 	If string `protobuf:"bytes,20,opt,name=if,proto3" json:"if,omitempty"`
-	// Timeout bounds the step. Default: 24h; 72h for an approval.
+	// The time limit of the step. Default: 24h, or 72h for an approval.
 	Timeout *durationpb.Duration `protobuf:"bytes,21,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// OnFailure says what a failure of the step does: fail ends the run, after what takes its steps back; pause waits for a person;
-	// continue goes on. Default: fail.
+	// What happens if the step fails: fail runs the undo steps and ends the run, pause waits for a person, and continue goes to
+	// the next step. Default: fail.
 	OnFailure     string `protobuf:"bytes,22,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -421,31 +423,33 @@ func (x *WorkflowStep) GetOnFailure() string {
 	return ""
 }
 
-// MachineWork is done on each of some machines.
+// MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required.
 type MachineWork struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pool, a template, is the pool whose machines are meant; role and labels select those of all pools that have them, names single
-	// machines (templates). One of them is required.
-	Pool   string            `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Role   string            `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	// Selects the machines of this pool. A template.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Selects the machines of pools with this role. A template.
+	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	// Selects the machines of pools with all these labels.
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Names  []string          `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
-	// State selects machines in one state: ready, degraded or unreachable. Default: all that should be running; those that cannot be
-	// reached count as failed.
+	// Adds individual machines. Templates.
+	Names []string `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
+	// Keeps only machines in this state: ready, degraded or unreachable. Default: all that should be running; unreachable ones
+	// count as failed.
 	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
-	// Waves are how many machines work together, as a number or a part of them, as 10%; the last entry repeats. Each machine has its
-	// turn in its pool then, as for a change: never more are out of service than safety.maxUnavailable allows, and the next has its
-	// turn when the one before is proven and the pool's checks hold. Default: all at once, without turns, as exec does.
+	// The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool's safety.maxUnavailable
+	// with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once,
+	// outside that budget, like exec.
 	Waves []string `protobuf:"bytes,6,rep,name=waves,proto3" json:"waves,omitempty"`
-	// Last is a command that succeeds on machines that come after all others, as the leader of an ensemble.
+	// A command that succeeds on the machines that should go last, such as a leader. It runs before each wave.
 	Last []string `protobuf:"bytes,7,rep,name=last,proto3" json:"last,omitempty"`
-	// MaxFailed is how many machines may fail before no further one begins, in all waves together. Default: 0.
+	// How many machines may fail, over all waves, without failing the step. Default: 0.
 	MaxFailed uint32 `protobuf:"varint,8,opt,name=max_failed,json=maxFailed,proto3" json:"max_failed,omitempty"`
-	// Approve asks people after the first wave.
+	// Requires approval after the first wave.
 	Approve *Approval `protobuf:"bytes,9,opt,name=approve,proto3" json:"approve,omitempty"`
-	// Steps are done on a machine one after the other.
+	// What each machine does, in order.
 	Steps []*MachineStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
-	// Undo are steps that take it back on machines that began, where the run fails later or is cancelled.
+	// Steps that run on every machine that started this step, if the run ends without success.
 	Undo          []*MachineStep `protobuf:"bytes,11,rep,name=undo,proto3" json:"undo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -558,25 +562,25 @@ func (x *MachineWork) GetUndo() []*MachineStep {
 	return nil
 }
 
-// MachineStep is one thing that a machine does: one of run, script, wait and action is required.
+// MachineStep is one step on a machine. Exactly one of run, script, wait and action is required.
 type MachineStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Run is a command and its arguments, each a template. No shell is involved.
+	// A command and its arguments, each a template. Runs without a shell.
 	Run []string `protobuf:"bytes,1,rep,name=run,proto3" json:"run,omitempty"`
-	// Script is run by /bin/sh -e as it is written: values come as environment variables, PARAM_NAME and MACHINE.
+	// A script for /bin/sh -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.
 	Script string `protobuf:"bytes,2,opt,name=script,proto3" json:"script,omitempty"`
-	// Wait waits until the machine is proven, or a check holds.
+	// Waits for a condition.
 	Wait *Wait `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Action is reboot, reboot-if-needed, replace, remove or converge.
+	// One of reboot, reboot-if-needed, replace, remove and converge.
 	Action string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
-	// Secrets are given to run and script as environment variables: the names of secrets by those of variables. Their values are
-	// taken out of what is printed.
+	// Maps environment variables of run or script to the names of secrets (templates). Their values are redacted from the output.
 	Secrets map[string]string `protobuf:"bytes,5,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Collect are files that are kept with the run once the command has ended: at most 1 MiB of each machine.
+	// Files to store with the run after the command has ended, at most 1 MiB per command and machine.
 	Collect []string `protobuf:"bytes,6,rep,name=collect,proto3" json:"collect,omitempty"`
-	// Timeout bounds it. The command is killed with all its processes then. Default: 5m; 20m for an action.
+	// The time limit of each attempt. A command that exceeds it is killed with its child processes. Default: 5m, or 20m for an
+	// action.
 	Timeout *durationpb.Duration `protobuf:"bytes,7,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// Retries are further attempts after a failure. Without them a command is never begun twice. Default: 0.
+	// How often to repeat the step after a failure. Default: 0.
 	Retries       uint32 `protobuf:"varint,8,opt,name=retries,proto3" json:"retries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -668,16 +672,17 @@ func (x *MachineStep) GetRetries() uint32 {
 	return 0
 }
 
-// Wait waits for one condition.
+// Wait is a condition. Exactly one of ready, check and for is required.
 type Wait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ready waits until the machine, or all machines of the pool, prove their assumptions anew and stay proven for so long.
+	// Waits until the machines have proven their assumptions again and have stayed ready for this long.
 	Ready *durationpb.Duration `protobuf:"bytes,1,opt,name=ready,proto3" json:"ready,omitempty"`
-	// Check is asked again until it holds.
+	// Repeats a check until it passes.
 	Check *Check `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
-	// Pool, a template, is the pool that is meant. Required outside of machines; there it is the machine itself without it.
+	// The pool to wait for. A template. Required with ready and check, except in a machine step, which defaults to its own
+	// machine.
 	Pool string `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
-	// For waits for a time.
+	// Waits for a fixed time.
 	For           *durationpb.Duration `protobuf:"bytes,4,opt,name=for,proto3" json:"for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -741,20 +746,20 @@ func (x *Wait) GetFor() *durationpb.Duration {
 	return nil
 }
 
-// Approval asks people whether a run is to go on.
+// Approval defines who must agree before a run continues.
 type Approval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Message is a template: what is approved.
+	// The question that approvers see. A template.
 	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
-	// Role that is needed to answer: operator or admin. Default: operator.
+	// The role required to answer: operator or admin. Default: operator.
 	Role Role `protobuf:"varint,2,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// Minimum is how many people must say yes. Default: 1.
+	// How many different users must approve. Default: 1.
 	Minimum uint32 `protobuf:"varint,3,opt,name=minimum,proto3" json:"minimum,omitempty"`
-	// NotStarter excludes who started the run.
+	// Excludes the user who started the run.
 	NotStarter bool `protobuf:"varint,4,opt,name=not_starter,json=notStarter,proto3" json:"not_starter,omitempty"`
-	// Users are the only ones who may answer. Default: all who have the role.
+	// The only users who may answer. Default: all who have the role.
 	Users []string `protobuf:"bytes,5,rep,name=users,proto3" json:"users,omitempty"`
-	// Expires is how long the question stands. Default: 72h.
+	// How long to wait before the run ends as expired. Default: 72h.
 	Expires       *durationpb.Duration `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -832,16 +837,18 @@ func (x *Approval) GetExpires() *durationpb.Duration {
 	return nil
 }
 
-// HttpCall is a request to a web service. An answer below 400 is success, and the step's output.
+// HttpCall is an HTTP request. A status below 400 is a success, and the response body is the step's output.
 type HttpCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Url and body are templates. Their values are escaped in the url.
+	// A template. Parameters and outputs are escaped in it.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// Method. Default: POST.
-	Method  string            `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
-	Body    string            `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
+	// The HTTP method. Default: POST.
+	Method string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
+	// The request body. A template.
+	Body string `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
+	// Additional request headers.
 	Headers map[string]string `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Secret is the name of the secret that is sent as a bearer's token.
+	// The name of a secret to send as a bearer token.
 	Secret        string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -912,11 +919,13 @@ func (x *HttpCall) GetSecret() string {
 	return ""
 }
 
-// ScaleTo is a size for a pool. Both are templates.
+// ScaleTo resizes a pool.
 type ScaleTo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Size          string                 `protobuf:"bytes,2,opt,name=size,proto3" json:"size,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the pool. A template.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The number of machines. A template.
+	Size          string `protobuf:"bytes,2,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,11 +974,12 @@ func (x *ScaleTo) GetSize() string {
 	return ""
 }
 
-// Subflow is another workflow to run.
+// Subflow runs another workflow. The output of its last step is this step's output.
 type Subflow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Parameters are templates, by name.
+	// The name of the workflow.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its parameters. The values are templates.
 	Parameters    map[string]string `protobuf:"bytes,2,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1019,16 +1029,16 @@ func (x *Subflow) GetParameters() map[string]string {
 	return nil
 }
 
-// RundeckJob is a job of a Rundeck server. What it prints last is the step's output.
+// RundeckJob runs a job on a Rundeck server. The last 50 lines of its log are the step's output.
 type RundeckJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Url of the server, as https://rundeck.example.org.
+	// The server, for example https://rundeck.example.org.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// Job is its UUID.
+	// The UUID of the job.
 	Job string `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
-	// Options are templates, by name.
+	// The job's options. The values are templates.
 	Options map[string]string `protobuf:"bytes,3,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Token is the name of the secret that holds an API token.
+	// The name of the secret that holds an API token.
 	Token         string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1092,19 +1102,19 @@ func (x *RundeckJob) GetToken() string {
 	return ""
 }
 
-// WorkflowTrigger starts runs: one of schedule and event is required.
+// WorkflowTrigger starts runs. Exactly one of schedule and event is required.
 type WorkflowTrigger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Schedule is a time in five fields as in crontab(5): minute, hour, day of the month, month, day of the week. Times that passed
-	// while no server ran are told and left out.
+	// Five fields as in crontab(5): minute, hour, day of month, month, day of week. Missed times are reported and not made up
+	// for.
 	Schedule string `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	// Timezone of the schedule, as Europe/Berlin. Default: UTC.
+	// The time zone of the schedule, for example Europe/Berlin. Default: UTC.
 	Timezone string `protobuf:"bytes,2,opt,name=timezone,proto3" json:"timezone,omitempty"`
-	// Event is the reason of an event, as MachineReady, PoolReady, MachineDegraded or RolloutHalted.
+	// An event type, for example PoolReady, MachineReady, MachineDegraded or MachineDraining.
 	Event string `protobuf:"bytes,3,opt,name=event,proto3" json:"event,omitempty"`
-	// Pool limits it to events about one pool.
+	// Limits the trigger to events of this pool.
 	Pool string `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Parameters of the run. POOL and MACHINE in their values stand for what the event is about.
+	// The parameters of the run. The values POOL and MACHINE are replaced by the event's pool and machine.
 	Parameters    map[string]string `protobuf:"bytes,5,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1175,14 +1185,17 @@ func (x *WorkflowTrigger) GetParameters() map[string]string {
 	return nil
 }
 
-// WorkflowStatus is what became of a workflow's triggers.
+// WorkflowStatus records a workflow's runs and triggers.
 type WorkflowStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Runs counts those that were started.
+	// How many runs were started.
 	Runs uint64 `protobuf:"varint,1,opt,name=runs,proto3" json:"runs,omitempty"`
-	// SeenEvent is the log index up to which events were looked at, SeenTime the time up to which schedules were.
-	SeenEvent     uint64                 `protobuf:"varint,2,opt,name=seen_event,json=seenEvent,proto3" json:"seen_event,omitempty"`
-	SeenTime      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=seen_time,json=seenTime,proto3" json:"seen_time,omitempty"`
+	// The log index up to which events were handled.
+	SeenEvent uint64 `protobuf:"varint,2,opt,name=seen_event,json=seenEvent,proto3" json:"seen_event,omitempty"`
+	// The time up to which schedules were handled.
+	SeenTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=seen_time,json=seenTime,proto3" json:"seen_time,omitempty"`
+	// The latest firing of each trigger that has fired.
+	Firings       []*TriggerFiring `protobuf:"bytes,4,rep,name=firings,proto3" json:"firings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1238,44 +1251,115 @@ func (x *WorkflowStatus) GetSeenTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// WorkflowRun is one run of a workflow. It keeps the definition, the parameters and the machines of its start.
+func (x *WorkflowStatus) GetFirings() []*TriggerFiring {
+	if x != nil {
+		return x.Firings
+	}
+	return nil
+}
+
+// TriggerFiring records that a trigger started a run.
+type TriggerFiring struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index in spec.triggers.
+	Trigger       uint32                 `protobuf:"varint,1,opt,name=trigger,proto3" json:"trigger,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	Run           string                 `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TriggerFiring) Reset() {
+	*x = TriggerFiring{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TriggerFiring) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TriggerFiring) ProtoMessage() {}
+
+func (x *TriggerFiring) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TriggerFiring.ProtoReflect.Descriptor instead.
+func (*TriggerFiring) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TriggerFiring) GetTrigger() uint32 {
+	if x != nil {
+		return x.Trigger
+	}
+	return 0
+}
+
+func (x *TriggerFiring) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *TriggerFiring) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+// WorkflowRun is one run of a workflow. It keeps the definition, parameters and machines that it started with.
 type WorkflowRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Metadata: the name is that of the workflow and a number.
+	// The name is the workflow's name followed by a number.
 	Metadata   *Metadata         `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Workflow   string            `protobuf:"bytes,2,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	Spec       *WorkflowSpec     `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	Parameters map[string]string `protobuf:"bytes,4,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Starter is who started it, cause what did: a trigger, or the run that it is a part of.
-	Starter *Caller `protobuf:"bytes,5,opt,name=starter,proto3" json:"starter,omitempty"`
-	Cause   string  `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`
-	// Key finds the run again: a start with the key of a run that exists answers that run.
+	Starter    *Caller           `protobuf:"bytes,5,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The trigger or run that started this one, if any.
+	Cause string `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The idempotency key. Starting the workflow with the same key returns this run.
 	Key string `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
-	// State is running, waiting (for people), paused, undoing, succeeded, failed, rejected, expired or cancelled.
+	// One of running, waiting (for approval), paused, undoing, succeeded, failed, rejected, expired and cancelled.
 	State string `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
-	// Reason is one sentence about the state.
+	// Explains the state.
 	Reason  string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
 	Started *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=started,proto3" json:"started,omitempty"`
 	Ended   *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=ended,proto3" json:"ended,omitempty"`
-	// Steps that were begun, in order; the last is at work. What takes steps back follows them.
+	// The steps that have begun, followed by undo steps. The last is the current one.
 	Steps []*StepRun `protobuf:"bytes,12,rep,name=steps,proto3" json:"steps,omitempty"`
-	// Revision counts the changes of this record.
+	// Increases with every change of this record.
 	Revision uint64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Outcome is the state that the run ends with once its steps are taken back.
+	// The state in which the run will end after its undo steps.
 	Outcome string `protobuf:"bytes,14,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// Since is when the state began.
+	// When the run entered its state.
 	Since *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=since,proto3" json:"since,omitempty"`
-	// Kept is the size of what the run keeps: outputs and files.
+	// The size of the stored outputs and files, in bytes.
 	Kept uint64 `protobuf:"varint,16,opt,name=kept,proto3" json:"kept,omitempty"`
-	// Selected are the machines that each step found at the start.
-	Selected      []*StepMachines `protobuf:"bytes,17,rep,name=selected,proto3" json:"selected,omitempty"`
+	// The machines that each step selected at the start.
+	Selected []*StepMachines `protobuf:"bytes,17,rep,name=selected,proto3" json:"selected,omitempty"`
+	// The run whose workflow step started this one, if any.
+	Parent        string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkflowRun) Reset() {
 	*x = WorkflowRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1371,7 @@ func (x *WorkflowRun) String() string {
 func (*WorkflowRun) ProtoMessage() {}
 
 func (x *WorkflowRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1384,7 @@ func (x *WorkflowRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowRun.ProtoReflect.Descriptor instead.
 func (*WorkflowRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WorkflowRun) GetMetadata() *Metadata {
@@ -1422,7 +1506,14 @@ func (x *WorkflowRun) GetSelected() []*StepMachines {
 	return nil
 }
 
-// StepMachines are the slots that a step works on.
+func (x *WorkflowRun) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
+}
+
+// StepMachines names the machines of a step.
 type StepMachines struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Step          uint32                 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
@@ -1433,7 +1524,7 @@ type StepMachines struct {
 
 func (x *StepMachines) Reset() {
 	*x = StepMachines{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1445,7 +1536,7 @@ func (x *StepMachines) String() string {
 func (*StepMachines) ProtoMessage() {}
 
 func (x *StepMachines) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1458,7 +1549,7 @@ func (x *StepMachines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepMachines.ProtoReflect.Descriptor instead.
 func (*StepMachines) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StepMachines) GetStep() uint32 {
@@ -1475,31 +1566,28 @@ func (x *StepMachines) GetNames() []string {
 	return nil
 }
 
-// StepRun is a step that was begun.
+// StepRun is the progress of a step.
 type StepRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Step is its place in the definition, from 0.
+	// The index in spec.steps.
 	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Undoes says that it takes the step back.
+	// True if this runs the step's undo.
 	Undoes bool `protobuf:"varint,3,opt,name=undoes,proto3" json:"undoes,omitempty"`
-	// State is running, waiting, succeeded, failed, skipped or unknown.
+	// One of running, waiting, succeeded, failed, skipped and unknown.
 	State    string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	Reason   string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	Started  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
 	Ended    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// Attempt counts from 1, with each retry by a person.
-	Attempt uint32 `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Output  string `protobuf:"bytes,10,opt,name=output,proto3" json:"output,omitempty"`
-	// Machines that work, in order.
+	// Starts at 1 and increases with each manual retry. 0 if the step's condition or selection failed.
+	Attempt  uint32        `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Output   string        `protobuf:"bytes,10,opt,name=output,proto3" json:"output,omitempty"`
 	Machines []*MachineRun `protobuf:"bytes,11,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Wave is the present one, from 1, and upTo how many machines it and those before it have.
+	// The current wave, from 1.
 	Wave uint32 `protobuf:"varint,12,opt,name=wave,proto3" json:"wave,omitempty"`
-	UpTo uint32 `protobuf:"varint,13,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
-	// Gate is what people are asked.
-	Gate *Gate `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
-	// Handle is how another system names what it does for the step, as a Rundeck execution.
+	Gate *Gate  `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
+	// The name of the child run or the ID of the Rundeck execution.
 	Handle        string `protobuf:"bytes,15,opt,name=handle,proto3" json:"handle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1507,7 +1595,7 @@ type StepRun struct {
 
 func (x *StepRun) Reset() {
 	*x = StepRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1607,7 @@ func (x *StepRun) String() string {
 func (*StepRun) ProtoMessage() {}
 
 func (x *StepRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1620,7 @@ func (x *StepRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRun.ProtoReflect.Descriptor instead.
 func (*StepRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StepRun) GetStep() uint32 {
@@ -1619,13 +1707,6 @@ func (x *StepRun) GetWave() uint32 {
 	return 0
 }
 
-func (x *StepRun) GetUpTo() uint32 {
-	if x != nil {
-		return x.UpTo
-	}
-	return 0
-}
-
 func (x *StepRun) GetGate() *Gate {
 	if x != nil {
 		return x.Gate
@@ -1640,25 +1721,24 @@ func (x *StepRun) GetHandle() string {
 	return ""
 }
 
-// MachineRun is what a machine does in a step.
+// MachineRun is the progress of a machine in a step.
 type MachineRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the machine, and its slot.
-	Id   string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// State is pending, waiting (for its turn), running, settling (done, and to be proven again), succeeded, failed, unknown or
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// One of pending, waiting (for its turn), running, settling (until its pool is healthy), succeeded, failed, unknown and
 	// skipped.
 	State  string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Step is the present one, from 0, attempt its attempt, from 1.
-	Step     uint32                 `protobuf:"varint,5,opt,name=step,proto3" json:"step,omitempty"`
+	// The index of the current machine step.
+	Step uint32 `protobuf:"varint,5,opt,name=step,proto3" json:"step,omitempty"`
+	// The attempt at that step, from 1.
 	Attempt  uint32                 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Started  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=started,proto3" json:"started,omitempty"`
 	Ended    *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=ended,proto3" json:"ended,omitempty"`
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// Results of its steps so far.
-	Results []*CommandResult `protobuf:"bytes,10,rep,name=results,proto3" json:"results,omitempty"`
-	// BootId is what the machine had when it was to be rebooted.
+	Results  []*CommandResult       `protobuf:"bytes,10,rep,name=results,proto3" json:"results,omitempty"`
+	// The machine's boot ID when the attempt began.
 	BootId        string `protobuf:"bytes,11,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1666,7 +1746,7 @@ type MachineRun struct {
 
 func (x *MachineRun) Reset() {
 	*x = MachineRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1758,7 @@ func (x *MachineRun) String() string {
 func (*MachineRun) ProtoMessage() {}
 
 func (x *MachineRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1771,7 @@ func (x *MachineRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRun.ProtoReflect.Descriptor instead.
 func (*MachineRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MachineRun) GetId() string {
@@ -1771,13 +1851,12 @@ func (x *MachineRun) GetBootId() string {
 	return ""
 }
 
-// CommandResult is what came of a command.
+// CommandResult is the result of a command.
 type CommandResult struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Command as it was run, without the values of secrets.
-	Command string `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
-	Exit    int32  `protobuf:"varint,2,opt,name=exit,proto3" json:"exit,omitempty"`
-	// Output is the end of what it printed.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Command string                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	Exit    int32                  `protobuf:"varint,2,opt,name=exit,proto3" json:"exit,omitempty"`
+	// The last 16 KiB of standard output and standard error.
 	Output        string                 `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
 	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	Files         []*CollectedFile       `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
@@ -1789,7 +1868,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1880,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1893,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CommandResult) GetCommand() string {
@@ -1866,10 +1945,11 @@ func (x *CommandResult) GetEnded() *timestamppb.Timestamp {
 	return nil
 }
 
+// CollectedFile is a file that was collected from a machine.
 type CollectedFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// Size that it had; data may be less.
+	// The size on the machine. If data is shorter, it is the end of the file.
 	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
@@ -1879,7 +1959,7 @@ type CollectedFile struct {
 
 func (x *CollectedFile) Reset() {
 	*x = CollectedFile{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +1971,7 @@ func (x *CollectedFile) String() string {
 func (*CollectedFile) ProtoMessage() {}
 
 func (x *CollectedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +1984,7 @@ func (x *CollectedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectedFile.ProtoReflect.Descriptor instead.
 func (*CollectedFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CollectedFile) GetPath() string {
@@ -1935,11 +2015,11 @@ func (x *CollectedFile) GetError() string {
 	return ""
 }
 
-// Gate is a question to people, and their answers.
+// Gate is an approval request and its answers.
 type Gate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Approval *Approval              `protobuf:"bytes,1,opt,name=approval,proto3" json:"approval,omitempty"`
-	// Shown is what is approved, line by line: the message, and what follows. Answers are void when it changes.
+	// What approvers see: the message and the remaining steps. A change voids earlier answers.
 	Shown         []string               `protobuf:"bytes,2,rep,name=shown,proto3" json:"shown,omitempty"`
 	Asked         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=asked,proto3" json:"asked,omitempty"`
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
@@ -1950,7 +2030,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2042,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2055,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Gate) GetApproval() *Approval {
@@ -2013,12 +2093,12 @@ func (x *Gate) GetAnswers() []*ApprovalAnswer {
 	return nil
 }
 
-// ApprovalAnswer is what a person said.
+// ApprovalAnswer is one user's approval or rejection.
 type ApprovalAnswer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
 	Time   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
-	// From is the address that the answer came from.
+	// The client's IP address.
 	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	Approved      bool   `protobuf:"varint,4,opt,name=approved,proto3" json:"approved,omitempty"`
 	Comment       string `protobuf:"bytes,5,opt,name=comment,proto3" json:"comment,omitempty"`
@@ -2028,7 +2108,7 @@ type ApprovalAnswer struct {
 
 func (x *ApprovalAnswer) Reset() {
 	*x = ApprovalAnswer{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2120,7 @@ func (x *ApprovalAnswer) String() string {
 func (*ApprovalAnswer) ProtoMessage() {}
 
 func (x *ApprovalAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2133,7 @@ func (x *ApprovalAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalAnswer.ProtoReflect.Descriptor instead.
 func (*ApprovalAnswer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ApprovalAnswer) GetCaller() *Caller {
@@ -2109,7 +2189,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"parameters\x18\x02 \x03(\v2 .provisionr.v1.WorkflowParameterB\b\xbaH\x05\x92\x01\x02\x10 R\n" +
 	"parameters\x12=\n" +
 	"\x05steps\x18\x03 \x03(\v2\x1b.provisionr.v1.WorkflowStepB\n" +
-	"\xbaH\a\x92\x01\x04\b\x01\x10@R\x05steps\x12D\n" +
+	"\xbaH\a\x92\x01\x04\b\x01\x10dR\x05steps\x12D\n" +
 	"\btriggers\x18\x04 \x03(\v2\x1e.provisionr.v1.WorkflowTriggerB\b\xbaH\x05\x92\x01\x02\x10\x10R\btriggers\x125\n" +
 	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\"\x92\x02\n" +
 	"\x11WorkflowParameter\x127\n" +
@@ -2225,12 +2305,17 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"parameters\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb4\x01\n" +
 	"\x0eWorkflowStatus\x12\x12\n" +
 	"\x04runs\x18\x01 \x01(\x04R\x04runs\x12\x1d\n" +
 	"\n" +
 	"seen_event\x18\x02 \x01(\x04R\tseenEvent\x127\n" +
-	"\tseen_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bseenTime\"\xec\x05\n" +
+	"\tseen_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bseenTime\x126\n" +
+	"\afirings\x18\x04 \x03(\v2\x1c.provisionr.v1.TriggerFiringR\afirings\"k\n" +
+	"\rTriggerFiring\x12\x18\n" +
+	"\atrigger\x18\x01 \x01(\rR\atrigger\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
+	"\x03run\x18\x03 \x01(\tR\x03run\"\x84\x06\n" +
 	"\vWorkflowRun\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\bworkflow\x18\x02 \x01(\tR\bworkflow\x12/\n" +
@@ -2251,13 +2336,14 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\aoutcome\x18\x0e \x01(\tR\aoutcome\x120\n" +
 	"\x05since\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
 	"\x04kept\x18\x10 \x01(\x04R\x04kept\x127\n" +
-	"\bselected\x18\x11 \x03(\v2\x1b.provisionr.v1.StepMachinesR\bselected\x1a=\n" +
+	"\bselected\x18\x11 \x03(\v2\x1b.provisionr.v1.StepMachinesR\bselected\x12\x16\n" +
+	"\x06parent\x18\x12 \x01(\tR\x06parent\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
 	"\fStepMachines\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x14\n" +
-	"\x05names\x18\x02 \x03(\tR\x05names\"\xea\x03\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\xd5\x03\n" +
 	"\aStepRun\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2271,8 +2357,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x06output\x18\n" +
 	" \x01(\tR\x06output\x125\n" +
 	"\bmachines\x18\v \x03(\v2\x19.provisionr.v1.MachineRunR\bmachines\x12\x12\n" +
-	"\x04wave\x18\f \x01(\rR\x04wave\x12\x13\n" +
-	"\x05up_to\x18\r \x01(\rR\x04upTo\x12'\n" +
+	"\x04wave\x18\f \x01(\rR\x04wave\x12'\n" +
 	"\x04gate\x18\x0e \x01(\v2\x13.provisionr.v1.GateR\x04gate\x12\x16\n" +
 	"\x06handle\x18\x0f \x01(\tR\x06handle\"\xfd\x02\n" +
 	"\n" +
@@ -2327,7 +2412,7 @@ func file_provisionr_v1_workflow_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_workflow_proto_rawDescData
 }
 
-var file_provisionr_v1_workflow_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_provisionr_v1_workflow_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_provisionr_v1_workflow_proto_goTypes = []any{
 	(*Workflow)(nil),              // 0: provisionr.v1.Workflow
 	(*WorkflowSpec)(nil),          // 1: provisionr.v1.WorkflowSpec
@@ -2343,36 +2428,37 @@ var file_provisionr_v1_workflow_proto_goTypes = []any{
 	(*RundeckJob)(nil),            // 11: provisionr.v1.RundeckJob
 	(*WorkflowTrigger)(nil),       // 12: provisionr.v1.WorkflowTrigger
 	(*WorkflowStatus)(nil),        // 13: provisionr.v1.WorkflowStatus
-	(*WorkflowRun)(nil),           // 14: provisionr.v1.WorkflowRun
-	(*StepMachines)(nil),          // 15: provisionr.v1.StepMachines
-	(*StepRun)(nil),               // 16: provisionr.v1.StepRun
-	(*MachineRun)(nil),            // 17: provisionr.v1.MachineRun
-	(*CommandResult)(nil),         // 18: provisionr.v1.CommandResult
-	(*CollectedFile)(nil),         // 19: provisionr.v1.CollectedFile
-	(*Gate)(nil),                  // 20: provisionr.v1.Gate
-	(*ApprovalAnswer)(nil),        // 21: provisionr.v1.ApprovalAnswer
-	nil,                           // 22: provisionr.v1.MachineWork.LabelsEntry
-	nil,                           // 23: provisionr.v1.MachineStep.SecretsEntry
-	nil,                           // 24: provisionr.v1.HttpCall.HeadersEntry
-	nil,                           // 25: provisionr.v1.Subflow.ParametersEntry
-	nil,                           // 26: provisionr.v1.RundeckJob.OptionsEntry
-	nil,                           // 27: provisionr.v1.WorkflowTrigger.ParametersEntry
-	nil,                           // 28: provisionr.v1.WorkflowRun.ParametersEntry
-	(*Metadata)(nil),              // 29: provisionr.v1.Metadata
-	(Role)(0),                     // 30: provisionr.v1.Role
-	(*durationpb.Duration)(nil),   // 31: google.protobuf.Duration
-	(*Check)(nil),                 // 32: provisionr.v1.Check
-	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
-	(*Caller)(nil),                // 34: provisionr.v1.Caller
+	(*TriggerFiring)(nil),         // 14: provisionr.v1.TriggerFiring
+	(*WorkflowRun)(nil),           // 15: provisionr.v1.WorkflowRun
+	(*StepMachines)(nil),          // 16: provisionr.v1.StepMachines
+	(*StepRun)(nil),               // 17: provisionr.v1.StepRun
+	(*MachineRun)(nil),            // 18: provisionr.v1.MachineRun
+	(*CommandResult)(nil),         // 19: provisionr.v1.CommandResult
+	(*CollectedFile)(nil),         // 20: provisionr.v1.CollectedFile
+	(*Gate)(nil),                  // 21: provisionr.v1.Gate
+	(*ApprovalAnswer)(nil),        // 22: provisionr.v1.ApprovalAnswer
+	nil,                           // 23: provisionr.v1.MachineWork.LabelsEntry
+	nil,                           // 24: provisionr.v1.MachineStep.SecretsEntry
+	nil,                           // 25: provisionr.v1.HttpCall.HeadersEntry
+	nil,                           // 26: provisionr.v1.Subflow.ParametersEntry
+	nil,                           // 27: provisionr.v1.RundeckJob.OptionsEntry
+	nil,                           // 28: provisionr.v1.WorkflowTrigger.ParametersEntry
+	nil,                           // 29: provisionr.v1.WorkflowRun.ParametersEntry
+	(*Metadata)(nil),              // 30: provisionr.v1.Metadata
+	(Role)(0),                     // 31: provisionr.v1.Role
+	(*durationpb.Duration)(nil),   // 32: google.protobuf.Duration
+	(*Check)(nil),                 // 33: provisionr.v1.Check
+	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
+	(*Caller)(nil),                // 35: provisionr.v1.Caller
 }
 var file_provisionr_v1_workflow_proto_depIdxs = []int32{
-	29, // 0: provisionr.v1.Workflow.metadata:type_name -> provisionr.v1.Metadata
+	30, // 0: provisionr.v1.Workflow.metadata:type_name -> provisionr.v1.Metadata
 	1,  // 1: provisionr.v1.Workflow.spec:type_name -> provisionr.v1.WorkflowSpec
 	13, // 2: provisionr.v1.Workflow.status:type_name -> provisionr.v1.WorkflowStatus
 	2,  // 3: provisionr.v1.WorkflowSpec.parameters:type_name -> provisionr.v1.WorkflowParameter
 	3,  // 4: provisionr.v1.WorkflowSpec.steps:type_name -> provisionr.v1.WorkflowStep
 	12, // 5: provisionr.v1.WorkflowSpec.triggers:type_name -> provisionr.v1.WorkflowTrigger
-	30, // 6: provisionr.v1.WorkflowSpec.role:type_name -> provisionr.v1.Role
+	31, // 6: provisionr.v1.WorkflowSpec.role:type_name -> provisionr.v1.Role
 	4,  // 7: provisionr.v1.WorkflowStep.machines:type_name -> provisionr.v1.MachineWork
 	6,  // 8: provisionr.v1.WorkflowStep.wait:type_name -> provisionr.v1.Wait
 	7,  // 9: provisionr.v1.WorkflowStep.approve:type_name -> provisionr.v1.Approval
@@ -2380,56 +2466,58 @@ var file_provisionr_v1_workflow_proto_depIdxs = []int32{
 	9,  // 11: provisionr.v1.WorkflowStep.scale:type_name -> provisionr.v1.ScaleTo
 	10, // 12: provisionr.v1.WorkflowStep.workflow:type_name -> provisionr.v1.Subflow
 	11, // 13: provisionr.v1.WorkflowStep.rundeck:type_name -> provisionr.v1.RundeckJob
-	31, // 14: provisionr.v1.WorkflowStep.timeout:type_name -> google.protobuf.Duration
-	22, // 15: provisionr.v1.MachineWork.labels:type_name -> provisionr.v1.MachineWork.LabelsEntry
+	32, // 14: provisionr.v1.WorkflowStep.timeout:type_name -> google.protobuf.Duration
+	23, // 15: provisionr.v1.MachineWork.labels:type_name -> provisionr.v1.MachineWork.LabelsEntry
 	7,  // 16: provisionr.v1.MachineWork.approve:type_name -> provisionr.v1.Approval
 	5,  // 17: provisionr.v1.MachineWork.steps:type_name -> provisionr.v1.MachineStep
 	5,  // 18: provisionr.v1.MachineWork.undo:type_name -> provisionr.v1.MachineStep
 	6,  // 19: provisionr.v1.MachineStep.wait:type_name -> provisionr.v1.Wait
-	23, // 20: provisionr.v1.MachineStep.secrets:type_name -> provisionr.v1.MachineStep.SecretsEntry
-	31, // 21: provisionr.v1.MachineStep.timeout:type_name -> google.protobuf.Duration
-	31, // 22: provisionr.v1.Wait.ready:type_name -> google.protobuf.Duration
-	32, // 23: provisionr.v1.Wait.check:type_name -> provisionr.v1.Check
-	31, // 24: provisionr.v1.Wait.for:type_name -> google.protobuf.Duration
-	30, // 25: provisionr.v1.Approval.role:type_name -> provisionr.v1.Role
-	31, // 26: provisionr.v1.Approval.expires:type_name -> google.protobuf.Duration
-	24, // 27: provisionr.v1.HttpCall.headers:type_name -> provisionr.v1.HttpCall.HeadersEntry
-	25, // 28: provisionr.v1.Subflow.parameters:type_name -> provisionr.v1.Subflow.ParametersEntry
-	26, // 29: provisionr.v1.RundeckJob.options:type_name -> provisionr.v1.RundeckJob.OptionsEntry
-	27, // 30: provisionr.v1.WorkflowTrigger.parameters:type_name -> provisionr.v1.WorkflowTrigger.ParametersEntry
-	33, // 31: provisionr.v1.WorkflowStatus.seen_time:type_name -> google.protobuf.Timestamp
-	29, // 32: provisionr.v1.WorkflowRun.metadata:type_name -> provisionr.v1.Metadata
-	1,  // 33: provisionr.v1.WorkflowRun.spec:type_name -> provisionr.v1.WorkflowSpec
-	28, // 34: provisionr.v1.WorkflowRun.parameters:type_name -> provisionr.v1.WorkflowRun.ParametersEntry
-	34, // 35: provisionr.v1.WorkflowRun.starter:type_name -> provisionr.v1.Caller
-	33, // 36: provisionr.v1.WorkflowRun.started:type_name -> google.protobuf.Timestamp
-	33, // 37: provisionr.v1.WorkflowRun.ended:type_name -> google.protobuf.Timestamp
-	16, // 38: provisionr.v1.WorkflowRun.steps:type_name -> provisionr.v1.StepRun
-	33, // 39: provisionr.v1.WorkflowRun.since:type_name -> google.protobuf.Timestamp
-	15, // 40: provisionr.v1.WorkflowRun.selected:type_name -> provisionr.v1.StepMachines
-	33, // 41: provisionr.v1.StepRun.started:type_name -> google.protobuf.Timestamp
-	33, // 42: provisionr.v1.StepRun.ended:type_name -> google.protobuf.Timestamp
-	33, // 43: provisionr.v1.StepRun.deadline:type_name -> google.protobuf.Timestamp
-	17, // 44: provisionr.v1.StepRun.machines:type_name -> provisionr.v1.MachineRun
-	20, // 45: provisionr.v1.StepRun.gate:type_name -> provisionr.v1.Gate
-	33, // 46: provisionr.v1.MachineRun.started:type_name -> google.protobuf.Timestamp
-	33, // 47: provisionr.v1.MachineRun.ended:type_name -> google.protobuf.Timestamp
-	33, // 48: provisionr.v1.MachineRun.deadline:type_name -> google.protobuf.Timestamp
-	18, // 49: provisionr.v1.MachineRun.results:type_name -> provisionr.v1.CommandResult
-	19, // 50: provisionr.v1.CommandResult.files:type_name -> provisionr.v1.CollectedFile
-	33, // 51: provisionr.v1.CommandResult.started:type_name -> google.protobuf.Timestamp
-	33, // 52: provisionr.v1.CommandResult.ended:type_name -> google.protobuf.Timestamp
-	7,  // 53: provisionr.v1.Gate.approval:type_name -> provisionr.v1.Approval
-	33, // 54: provisionr.v1.Gate.asked:type_name -> google.protobuf.Timestamp
-	33, // 55: provisionr.v1.Gate.expires:type_name -> google.protobuf.Timestamp
-	21, // 56: provisionr.v1.Gate.answers:type_name -> provisionr.v1.ApprovalAnswer
-	34, // 57: provisionr.v1.ApprovalAnswer.caller:type_name -> provisionr.v1.Caller
-	33, // 58: provisionr.v1.ApprovalAnswer.time:type_name -> google.protobuf.Timestamp
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	24, // 20: provisionr.v1.MachineStep.secrets:type_name -> provisionr.v1.MachineStep.SecretsEntry
+	32, // 21: provisionr.v1.MachineStep.timeout:type_name -> google.protobuf.Duration
+	32, // 22: provisionr.v1.Wait.ready:type_name -> google.protobuf.Duration
+	33, // 23: provisionr.v1.Wait.check:type_name -> provisionr.v1.Check
+	32, // 24: provisionr.v1.Wait.for:type_name -> google.protobuf.Duration
+	31, // 25: provisionr.v1.Approval.role:type_name -> provisionr.v1.Role
+	32, // 26: provisionr.v1.Approval.expires:type_name -> google.protobuf.Duration
+	25, // 27: provisionr.v1.HttpCall.headers:type_name -> provisionr.v1.HttpCall.HeadersEntry
+	26, // 28: provisionr.v1.Subflow.parameters:type_name -> provisionr.v1.Subflow.ParametersEntry
+	27, // 29: provisionr.v1.RundeckJob.options:type_name -> provisionr.v1.RundeckJob.OptionsEntry
+	28, // 30: provisionr.v1.WorkflowTrigger.parameters:type_name -> provisionr.v1.WorkflowTrigger.ParametersEntry
+	34, // 31: provisionr.v1.WorkflowStatus.seen_time:type_name -> google.protobuf.Timestamp
+	14, // 32: provisionr.v1.WorkflowStatus.firings:type_name -> provisionr.v1.TriggerFiring
+	34, // 33: provisionr.v1.TriggerFiring.time:type_name -> google.protobuf.Timestamp
+	30, // 34: provisionr.v1.WorkflowRun.metadata:type_name -> provisionr.v1.Metadata
+	1,  // 35: provisionr.v1.WorkflowRun.spec:type_name -> provisionr.v1.WorkflowSpec
+	29, // 36: provisionr.v1.WorkflowRun.parameters:type_name -> provisionr.v1.WorkflowRun.ParametersEntry
+	35, // 37: provisionr.v1.WorkflowRun.starter:type_name -> provisionr.v1.Caller
+	34, // 38: provisionr.v1.WorkflowRun.started:type_name -> google.protobuf.Timestamp
+	34, // 39: provisionr.v1.WorkflowRun.ended:type_name -> google.protobuf.Timestamp
+	17, // 40: provisionr.v1.WorkflowRun.steps:type_name -> provisionr.v1.StepRun
+	34, // 41: provisionr.v1.WorkflowRun.since:type_name -> google.protobuf.Timestamp
+	16, // 42: provisionr.v1.WorkflowRun.selected:type_name -> provisionr.v1.StepMachines
+	34, // 43: provisionr.v1.StepRun.started:type_name -> google.protobuf.Timestamp
+	34, // 44: provisionr.v1.StepRun.ended:type_name -> google.protobuf.Timestamp
+	34, // 45: provisionr.v1.StepRun.deadline:type_name -> google.protobuf.Timestamp
+	18, // 46: provisionr.v1.StepRun.machines:type_name -> provisionr.v1.MachineRun
+	21, // 47: provisionr.v1.StepRun.gate:type_name -> provisionr.v1.Gate
+	34, // 48: provisionr.v1.MachineRun.started:type_name -> google.protobuf.Timestamp
+	34, // 49: provisionr.v1.MachineRun.ended:type_name -> google.protobuf.Timestamp
+	34, // 50: provisionr.v1.MachineRun.deadline:type_name -> google.protobuf.Timestamp
+	19, // 51: provisionr.v1.MachineRun.results:type_name -> provisionr.v1.CommandResult
+	20, // 52: provisionr.v1.CommandResult.files:type_name -> provisionr.v1.CollectedFile
+	34, // 53: provisionr.v1.CommandResult.started:type_name -> google.protobuf.Timestamp
+	34, // 54: provisionr.v1.CommandResult.ended:type_name -> google.protobuf.Timestamp
+	7,  // 55: provisionr.v1.Gate.approval:type_name -> provisionr.v1.Approval
+	34, // 56: provisionr.v1.Gate.asked:type_name -> google.protobuf.Timestamp
+	34, // 57: provisionr.v1.Gate.expires:type_name -> google.protobuf.Timestamp
+	22, // 58: provisionr.v1.Gate.answers:type_name -> provisionr.v1.ApprovalAnswer
+	35, // 59: provisionr.v1.ApprovalAnswer.caller:type_name -> provisionr.v1.Caller
+	34, // 60: provisionr.v1.ApprovalAnswer.time:type_name -> google.protobuf.Timestamp
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_workflow_proto_init() }
@@ -2447,7 +2535,7 @@ func file_provisionr_v1_workflow_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_workflow_proto_rawDesc), len(file_provisionr_v1_workflow_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

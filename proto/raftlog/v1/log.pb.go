@@ -1872,13 +1872,13 @@ func (x *RemoveMachine) GetId() string {
 	return ""
 }
 
-// StartRun records a run of a workflow, which must be of the generation that the run has the definition of.
+// StartRun records a new run, provided that its workflow still has this generation.
 type StartRun struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Run        *v1.WorkflowRun        `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
 	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Seen, where a trigger started the run, is what it has seen.
-	Seen          *SeeTriggers `protobuf:"bytes,3,opt,name=seen,proto3" json:"seen,omitempty"`
+	// The index of the trigger that started the run, if any.
+	Trigger       *uint32 `protobuf:"varint,3,opt,name=trigger,proto3,oneof" json:"trigger,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1927,21 +1927,21 @@ func (x *StartRun) GetGeneration() uint64 {
 	return 0
 }
 
-func (x *StartRun) GetSeen() *SeeTriggers {
-	if x != nil {
-		return x.Seen
+func (x *StartRun) GetTrigger() uint32 {
+	if x != nil && x.Trigger != nil {
+		return *x.Trigger
 	}
-	return nil
+	return 0
 }
 
-// SeeTriggers notes up to where the triggers of a workflow have looked.
+// SeeTriggers moves the cursor of a workflow's triggers.
 type SeeTriggers struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Workflow string                 `protobuf:"bytes,1,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	Event    uint64                 `protobuf:"varint,2,opt,name=event,proto3" json:"event,omitempty"`
 	Time     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
-	// Missed says which times passed while no server ran; empty where none did.
-	Missed        string `protobuf:"bytes,4,opt,name=missed,proto3" json:"missed,omitempty"`
+	// Why triggers that were due started no run.
+	Missed        []string `protobuf:"bytes,4,rep,name=missed,proto3" json:"missed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1997,28 +1997,28 @@ func (x *SeeTriggers) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
-func (x *SeeTriggers) GetMissed() string {
+func (x *SeeTriggers) GetMissed() []string {
 	if x != nil {
 		return x.Missed
 	}
-	return ""
+	return nil
 }
 
-// AdvanceRun is what comes next in a run. Fields that are not set change nothing.
+// AdvanceRun applies the leader's plan for a run. Fields that are not set change nothing.
 type AdvanceRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Run   string                 `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
-	// Revision must be the present one.
+	// Must be the run's current revision.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	State    string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	Reason   string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	Outcome  string `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// Step replaces the last step, all but its machines, or is added where begins is set.
+	// Replaces the last step except for its machines, or is appended if begins is set.
 	Step   *v1.StepRun `protobuf:"bytes,6,opt,name=step,proto3" json:"step,omitempty"`
 	Begins bool        `protobuf:"varint,7,opt,name=begins,proto3" json:"begins,omitempty"`
-	// Machines of the last step replace those of their ids.
+	// Replace the last step's machines of the same name. Their results are appended.
 	Machines []*v1.MachineRun `protobuf:"bytes,8,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Told are commands that are about to be given to machines, for the history.
+	// Events to record, such as the commands that are about to run.
 	Events        []*v1.Event `protobuf:"bytes,9,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4170,18 +4170,20 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x1f\n" +
 	"\rRemoveMachine\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\x85\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\x83\x01\n" +
 	"\bStartRun\x12,\n" +
 	"\x03run\x18\x01 \x01(\v2\x1a.provisionr.v1.WorkflowRunR\x03run\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\x12+\n" +
-	"\x04seen\x18\x03 \x01(\v2\x17.raftlog.v1.SeeTriggersR\x04seen\"\x87\x01\n" +
+	"generation\x12\x1d\n" +
+	"\atrigger\x18\x03 \x01(\rH\x00R\atrigger\x88\x01\x01B\n" +
+	"\n" +
+	"\b_trigger\"\x87\x01\n" +
 	"\vSeeTriggers\x12\x1a\n" +
 	"\bworkflow\x18\x01 \x01(\tR\bworkflow\x12\x14\n" +
 	"\x05event\x18\x02 \x01(\x04R\x05event\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
-	"\x06missed\x18\x04 \x01(\tR\x06missed\"\xab\x02\n" +
+	"\x06missed\x18\x04 \x03(\tR\x06missed\"\xab\x02\n" +
 	"\n" +
 	"AdvanceRun\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x1a\n" +
@@ -4478,53 +4480,52 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	53, // 51: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
 	53, // 52: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
 	59, // 53: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	21, // 54: raftlog.v1.StartRun.seen:type_name -> raftlog.v1.SeeTriggers
-	53, // 55: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	60, // 56: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	61, // 57: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	62, // 58: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	63, // 59: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	64, // 60: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	53, // 61: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	65, // 62: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	65, // 63: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	53, // 64: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	66, // 65: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	53, // 66: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	67, // 67: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	68, // 68: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	62, // 69: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	69, // 70: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	62, // 71: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	53, // 72: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	32, // 73: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	52, // 74: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	34, // 75: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	70, // 76: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	71, // 77: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	71, // 78: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	70, // 79: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	53, // 80: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	53, // 81: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	40, // 82: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	53, // 83: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	44, // 84: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	50, // 85: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	55, // 86: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	56, // 87: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	68, // 88: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	32, // 89: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	34, // 90: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	40, // 91: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	51, // 92: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	44, // 93: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	72, // 94: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	72, // 95: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	96, // [96:96] is the sub-list for method output_type
-	96, // [96:96] is the sub-list for method input_type
-	96, // [96:96] is the sub-list for extension type_name
-	96, // [96:96] is the sub-list for extension extendee
-	0,  // [0:96] is the sub-list for field type_name
+	53, // 54: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	60, // 55: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	61, // 56: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	62, // 57: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	63, // 58: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	64, // 59: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	53, // 60: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	65, // 61: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	65, // 62: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	53, // 63: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	66, // 64: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	53, // 65: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	67, // 66: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	68, // 67: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	62, // 68: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	69, // 69: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	62, // 70: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	53, // 71: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	32, // 72: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	52, // 73: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	34, // 74: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	70, // 75: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	71, // 76: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	71, // 77: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	70, // 78: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	53, // 79: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	53, // 80: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	40, // 81: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	53, // 82: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	44, // 83: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	50, // 84: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	55, // 85: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	56, // 86: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	68, // 87: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	32, // 88: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	34, // 89: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	40, // 90: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	51, // 91: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	44, // 92: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	72, // 93: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	72, // 94: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	95, // [95:95] is the sub-list for method output_type
+	95, // [95:95] is the sub-list for method input_type
+	95, // [95:95] is the sub-list for extension type_name
+	95, // [95:95] is the sub-list for extension extendee
+	0,  // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -4577,6 +4578,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_SeeTriggers)(nil),
 	}
 	file_raftlog_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
 	file_raftlog_v1_log_proto_msgTypes[49].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),

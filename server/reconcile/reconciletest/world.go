@@ -162,12 +162,18 @@ func NetworkObject(name, providerName, cidr string, managed bool) *provisionrv1.
 func (w *World) Read() *state.Snapshot { return w.store.Read() }
 
 // Do commits a command, as Raft would.
-func (w *World) Do(command *raftlogv1.Command) error {
+func (w *World) Do(command *raftlogv1.Command) error { return w.DoAs(nil, command) }
+
+// Store returns the state store, for loops that run beside the reconciler.
+func (w *World) Store() *state.Store { return w.store }
+
+// DoAs is Do on behalf of a caller.
+func (w *World) DoAs(caller *provisionrv1.Caller, command *raftlogv1.Command) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index++
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
-		Id: fmt.Sprintf("r-%d", w.index), Time: timestamppb.New(time.Now()), FeatureLevel: fsm.Level, Command: command,
+		Id: fmt.Sprintf("r-%d", w.index), Time: timestamppb.New(time.Now()), FeatureLevel: fsm.Level, Caller: caller, Command: command,
 	}}})
 	if err != nil {
 		return err

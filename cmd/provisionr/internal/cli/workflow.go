@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/examples/workflows"
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/schedule"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -26,21 +29,23 @@ const (
 	exitLost    exit = 4
 )
 
-const exitCodes = `The exit code is 0 where the run succeeded, 1 where it failed, 3 where it was rejected, cancelled or expired, and 4 where the servers
-could not be reached any more while it went on.`
+const exitCodes = `The exit code is 0 if the run succeeded, 1 if it failed, 3 if it was rejected, cancelled or expired, and 4 if contact with
+the servers was lost while the run continues.`
 
 func newWorkflow(o *options) *cobra.Command {
-	c := group("workflow", "Run workflows, and decide what they ask",
-		newWorkflowList(o), newWorkflowInstall(o), newWorkflowDelete(o), newWorkflowRun(o), newWorkflowRuns(o), newWorkflowShow(o), newWorkflowLogs(o), newWorkflowFiles(o),
+	c := group("workflow", "Run, approve and inspect workflows",
+		newWorkflowList(o), newWorkflowTriggers(o), newWorkflowInstall(o), newWorkflowDelete(o),
+		newWorkflowRun(o), newWorkflowRuns(o), newWorkflowShow(o), newWorkflowLogs(o), newWorkflowFiles(o),
 		newWorkflowAnswer(o, true), newWorkflowAnswer(o, false),
-		newWorkflowSteer(o, "pause", "Keep a run from beginning anything new; what runs ends by itself"),
-		newWorkflowSteer(o, "resume", "Let a paused run go on"),
-		newWorkflowSteer(o, "retry", "Try the step again that failed, or of which nobody knows how it ended"),
-		newWorkflowSteer(o, "cancel", "End a run: commands that run are killed, and what can be taken back is"))
-	c.Long = `Run workflows: steps that machines do, with decisions that people take in between.
+		newWorkflowSteer(o, "pause", "Pause a run; machines that have started finish their steps"),
+		newWorkflowSteer(o, "resume", "Resume a paused run"),
+		newWorkflowSteer(o, "retry", "Repeat the failed or unknown command that paused a run"),
+		newWorkflowSteer(o, "skip", "Continue a paused run without the machines or the step that failed"),
+		newWorkflowSteer(o, "cancel", "Cancel a run: kill its commands and run its undo steps"))
+	c.Long = `Run, approve and inspect workflows: multi-step operations on machines, with approvals in between.
 
-Workflows are manifests of kind Workflow, applied as all others. ` + "`provisionr workflow list`" + ` shows those of the cluster and those that come
-with this program. A run goes on without this command, under whatever server leads.`
+A workflow is a manifest of kind Workflow. ` + "`provisionr workflow list`" + ` shows the installed and the built-in ones. The servers
+execute a run, so it continues when this command exits or the leader changes.`
 	return c
 }
 
@@ -90,11 +95,8 @@ func newWorkflowList(o *options) *cobra.Command {
 			known := map[string]bool{}
 			for _, w := range r.GetWorkflows() {
 				known[w.GetWorkflow().GetMetadata().GetName()] = true
-				next := "-"
-				if w.GetNext() != nil {
-					next = w.GetNext().AsTime().Local().Format("2006-01-02 15:04")
-				}
-				t.add(w.GetWorkflow().GetMetadata().GetName(), orDash(w.GetLast()), stateCell(w.GetLastState()), next, w.GetWorkflow().GetSpec().GetDescription())
+				next := localMinute(w.GetNext().AsTime())
+				t.add(w.GetWorkflow().GetMetadata().GetName(), orDash(w.GetLast()), stateCell(w.GetLastState()), next, clean(w.GetWorkflow().GetSpec().GetDescription()))
 			}
 			shipped, err := workflows.All()
 			if err != nil {
@@ -110,16 +112,51 @@ func newWorkflowList(o *options) *cobra.Command {
 	}
 }
 
+// localMinute formats a time in the local zone, or as "-" if it is not set.
+func localMinute(t time.Time) string {
+	if t.Unix() <= 0 {
+		return "-"
+	}
+	return t.Local().Format("2006-01-02 15:04")
+}
+
+func newWorkflowTriggers(o *options) *cobra.Command {
+	return &cobra.Command{
+		Use: "triggers", Short: "List triggers with their last and next firing", Args: cobra.NoArgs,
+		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
+			r, err := c.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
+			if err != nil {
+				return err
+			}
+			t := table{header: []string{"WORKFLOW", "TRIGGER", "POOL", "LAST", "RUN", "NEXT"}}
+			for _, info := range r.GetWorkflows() {
+				w, last := info.GetWorkflow(), map[int]*provisionrv1.TriggerFiring{}
+				for _, f := range w.GetStatus().GetFirings() {
+					last[int(f.GetTrigger())] = f
+				}
+				for i, trigger := range w.GetSpec().GetTriggers() {
+					what, next := trigger.GetEvent(), "-"
+					if times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone()); err == nil {
+						what, next = trigger.GetSchedule()+" "+cmp.Or(trigger.GetTimezone(), "UTC"), localMinute(times.Next(time.Now()))
+					}
+					t.add(w.GetMetadata().GetName(), clean(what), orDash(trigger.GetPool()), localMinute(last[i].GetTime().AsTime()), orDash(last[i].GetRun()), next)
+				}
+			}
+			return t.write(o.streams.Out, colours(o.streams.Out))
+		}),
+	}
+}
+
 func newWorkflowInstall(o *options) *cobra.Command {
 	var show bool
 	cmd := &cobra.Command{
-		Use: "install NAME...", Short: "Apply workflows that come with this program", Args: cobra.MinimumNArgs(1),
+		Use: "install NAME...", Short: "Install built-in workflows", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var sources []spec.Source
 			for _, name := range args {
 				text, err := workflows.Read(name)
 				if err != nil {
-					return errs.New(errs.NotFound, "no workflow %s comes with this program", name).WithHint("`provisionr workflow list` names them")
+					return errs.New(errs.NotFound, "cannot find built-in workflow %q", name).WithHint("`provisionr workflow list` names them")
 				}
 				sources = append(sources, spec.Source{Name: name + ".yaml", Data: text})
 				if show {
@@ -152,7 +189,7 @@ func newWorkflowInstall(o *options) *cobra.Command {
 
 func newWorkflowDelete(o *options) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "Delete a workflow; its runs stay, and go on", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflows")),
+		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflows")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if _, err := c.workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: requestID()}); err != nil {
 				return err
@@ -165,22 +202,31 @@ func newWorkflowDelete(o *options) *cobra.Command {
 
 func newWorkflowRun(o *options) *cobra.Command {
 	var (
-		parameters map[string]string
+		parameters []string
 		key        string
 		dry        bool
 		f          following
 	)
 	cmd := &cobra.Command{
 		Use: "run NAME [-p PARAMETER=VALUE]...", Short: "Start a workflow, and follow it",
-		Long: "Start a workflow, and follow it to its end. Ctrl-C ends the watching only, unless --cancel-on-signal is given.\n\n" + exitCodes,
+		Long: "Start a workflow, and follow it to its end. Ctrl-C only stops following, unless --cancel-on-signal is given.\n\n" + exitCodes,
 		Example: `  provisionr workflow run rolling-restart -p pool=web -p service=nginx --dry-run
   provisionr workflow run security-updates -p pool=web --detach
   provisionr workflow run patch --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflows")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
+			// With a key, the client's retry after a lost response cannot start a second run.
+			req := &provisionrv1.RunWorkflowRequest{Name: args[0], Parameters: map[string]string{}, Key: cmp.Or(key, requestID()), DryRun: dry}
+			for _, p := range parameters {
+				name, value, ok := strings.Cut(p, "=")
+				if !ok {
+					return errs.New(errs.Invalid, "parameter %q has no value", p).WithHint("write -p NAME=VALUE")
+				}
+				req.Parameters[name] = value
+			}
 			starting, stop := f.starting(ctx)
 			defer stop()
-			r, err := c.workflows.RunWorkflow(starting, &provisionrv1.RunWorkflowRequest{Name: args[0], Parameters: parameters, Key: key, DryRun: dry})
+			r, err := c.workflows.RunWorkflow(starting, req)
 			if err != nil {
 				return err
 			}
@@ -191,8 +237,8 @@ func newWorkflowRun(o *options) *cobra.Command {
 				return nil
 			}
 			name := r.GetRun().GetMetadata().GetName()
-			if !r.GetStarted() {
-				fmt.Fprintf(o.streams.Err, "run %s was started with this key before\n", name)
+			if key != "" && !r.GetStarted() {
+				fmt.Fprintf(o.streams.Err, "attaching to run %s, which has this key\n", name)
 			}
 			if os.Getenv("RD_JOB_EXECID") != "" {
 				fmt.Fprintf(o.streams.Out, "RUNDECK:DATA:run=%s\n", name)
@@ -201,12 +247,12 @@ func newWorkflowRun(o *options) *cobra.Command {
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringToStringVarP(&parameters, "parameter", "p", nil, "value of a parameter, as pool=web")
-	flags.StringVar(&key, "key", "", "start no second run with this key, but follow the first")
-	flags.BoolVar(&dry, "dry-run", false, "say what each step would do, with the machines of each wave, and start nothing")
+	flags.StringArrayVarP(&parameters, "parameter", "p", nil, "set a parameter, e.g. pool=web (repeatable)")
+	flags.StringVar(&key, "key", "", "idempotency key: if a run with this key exists, follow it instead")
+	flags.BoolVar(&dry, "dry-run", false, "show the steps and the machines of each wave without starting a run")
 	flags.BoolVar(&f.detach, "detach", false, "do not wait for the end")
 	flags.BoolVar(&f.lines, "follow", false, "print whole lines, for logs and scripts, also on a terminal")
-	flags.BoolVar(&f.cancel, "cancel-on-signal", false, "cancel the run where this command is interrupted")
+	flags.BoolVar(&f.cancel, "cancel-on-signal", false, "cancel the run if this command is interrupted")
 	return cmd
 }
 
@@ -237,7 +283,7 @@ func newWorkflowRuns(o *options) *cobra.Command {
 func newWorkflowShow(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
-		Use: "show RUN", Short: "Show how far a run is, and what it asks", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
+		Use: "show RUN", Short: "Show a run's progress and approvals", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			r, err := c.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
 			if err != nil {
@@ -254,7 +300,7 @@ func newWorkflowLogs(o *options) *cobra.Command {
 	var f following
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "logs RUN", Short: "Print what the commands of a run have printed", Long: "Print what the commands of a run have printed.\n\nWith --follow: " + exitCodes,
+		Use: "logs RUN", Short: "Print a run's commands and their output", Long: "Print a run's commands and their output.\n\nWith --follow: " + exitCodes,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if follow {
@@ -265,13 +311,13 @@ func newWorkflowLogs(o *options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, line := range new(log).news(r) {
+			for _, line := range newRunLog().update(r) {
 				fmt.Fprintln(o.streams.Out, line)
 			}
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&follow, "follow", false, "go on until the run ends")
+	cmd.Flags().BoolVar(&follow, "follow", false, "keep printing until the run ends")
 	return cmd
 }
 
@@ -307,6 +353,9 @@ func newWorkflowFiles(o *options) *cobra.Command {
 					return errs.New(errs.Invalid, "cannot save a file: %w", err)
 				}
 				fmt.Fprintln(o.streams.Out, path)
+				if kept, size := len(f.GetFile().GetData()), f.GetFile().GetSize(); uint64(kept) < size {
+					fmt.Fprintf(o.streams.Err, "%s: %d of %d bytes were kept\n", path, kept, size)
+				}
 			}
 		}),
 	}
@@ -315,9 +364,9 @@ func newWorkflowFiles(o *options) *cobra.Command {
 }
 
 func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
-	use, short := "approve RUN", "Say yes to what a run asks"
+	use, done, short := "approve RUN", "approved", "Approve a run that is waiting"
 	if !yes {
-		use, short = "reject RUN --message WHY", "Say no to what a run asks, which ends it"
+		use, done, short = "reject RUN --message WHY", "rejected", "Reject a run that is waiting, which ends it"
 	}
 	var comment string
 	var sure bool
@@ -328,14 +377,14 @@ func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var asked []string
-			if n := len(r.GetSteps()); n > 0 && r.GetState() == "waiting" {
-				asked = r.GetSteps()[n-1].GetGate().GetShown()
-			}
+			asked := openGate(r).GetShown()
 			if len(asked) == 0 {
-				return errs.New(errs.Conflict, "run %s asks nothing now: it is %s", args[0], r.GetState())
+				return errs.New(errs.Conflict, "run %s is not waiting for approval: its state is %s", args[0], r.GetState()).
+					WithHint("`provisionr workflow show %s` lists who has answered", args[0])
 			}
-			fmt.Fprintln(o.streams.Out, clean(strings.Join(asked, "\n")))
+			for _, line := range asked {
+				fmt.Fprintln(o.streams.Out, clean(line))
+			}
 			if yes && !sure {
 				if err := ask(ctx, o.streams, "approve this?"); err != nil {
 					return err
@@ -345,11 +394,11 @@ func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(o.streams.Out, "answered run %s\n", r.GetMetadata().GetName())
+			fmt.Fprintf(o.streams.Out, "%s run %s\n", done, r.GetMetadata().GetName())
 			return nil
 		}),
 	}
-	cmd.Flags().StringVarP(&comment, "message", "m", "", "why, for the history")
+	cmd.Flags().StringVarP(&comment, "message", "m", "", "reason to record with the run")
 	if yes {
 		cmd.Flags().BoolVar(&sure, "yes", false, "do not ask")
 	}
@@ -365,10 +414,10 @@ func newWorkflowSteer(o *options, action, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(o.streams.Out, "run %s is %s: %s\n", args[0], r.GetState(), clean(r.GetReason()))
+			fmt.Fprintln(o.streams.Out, clean(runstate.Describe(args[0], r.GetState(), r.GetReason())))
 			return nil
 		}),
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the history")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record with the run")
 	return cmd
 }

@@ -2,9 +2,9 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,21 +13,21 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	states "github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/runstate"
 )
 
 const (
-	// pollTimeout is how long a run may be out of reach before nobody follows it any more.
-	pollTimeout = 5 * time.Minute
-	// cancelWithin bounds the last call of a command that is being ended.
+	// patience is how long following a run continues without an answer from any server.
+	patience = 5 * time.Minute
+	// cancelWithin bounds the calls that are made after an interrupt.
 	cancelWithin = 10 * time.Second
 )
 
 // following says how to follow a run.
 type following struct{ detach, lines, cancel bool }
 
-// starting is the context of the call that starts a run. It outlives an interrupt for a while where the run is to be cancelled then: only
-// the answer says which run that is.
+// starting returns the context of the call that starts a run. With --cancel-on-signal it briefly outlives an interrupt, because only
+// the response names the run to cancel.
 func (f following) starting(ctx context.Context) (context.Context, context.CancelFunc) {
 	if !f.cancel {
 		return context.WithCancel(ctx)
@@ -43,7 +43,7 @@ func (f following) starting(ctx context.Context) (context.Context, context.Cance
 // follow shows a run until it ends, and turns its end into an exit code.
 func (f following) follow(ctx context.Context, c *client, s Streams, name string) error {
 	if f.detach {
-		fmt.Fprintf(s.Out, "run %s goes on by itself: `provisionr workflow show %s`\n", name, name)
+		fmt.Fprintf(s.Out, "run %s continues in the background: `provisionr workflow show %s`\n", name, name)
 		return nil
 	}
 	var show func(r *provisionrv1.WorkflowRun)
@@ -67,9 +67,9 @@ func (f following) follow(ctx context.Context, c *client, s Streams, name string
 			drawn = len(lines)
 		}
 	} else {
-		told := &log{}
+		log := newRunLog()
 		show = func(r *provisionrv1.WorkflowRun) {
-			for _, line := range told.news(r) {
+			for _, line := range log.update(r) {
 				fmt.Fprintln(s.Out, line)
 			}
 		}
@@ -87,8 +87,8 @@ func (f following) follow(ctx context.Context, c *client, s Streams, name string
 				return codeOf(r)
 			}
 		case errs.Is(errs.FromRPC(err), errs.Unavailable), errs.Is(errs.FromRPC(err), errs.Timeout):
-			if time.Since(reached) > pollTimeout {
-				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s goes on by itself\n", pollTimeout, name)
+			if time.Since(reached) > patience {
+				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s continues in the background\n", patience, name)
 				return exitLost
 			}
 			_ = pause(ctx, time.Second)
@@ -100,13 +100,14 @@ func (f following) follow(ctx context.Context, c *client, s Streams, name string
 
 func (f following) interrupted(c *client, s Streams, name string) error {
 	if !f.cancel {
-		fmt.Fprintf(s.Err, "stopped watching: run %s goes on\nhint: `provisionr workflow cancel %s` ends it\n", name, name)
+		fmt.Fprintf(s.Err, "stopped following: run %s continues\nhint: `provisionr workflow cancel %s` ends it\n", name, name)
 		return exitInterrupted
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), cancelWithin)
 	defer cancel()
-	if _, err := c.workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "cancel", Reason: "who followed it was interrupted"}); err != nil {
-		return errors.Join(err, exitLost)
+	if _, err := c.workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "cancel", Reason: "the command that followed it was interrupted"}); err != nil {
+		fmt.Fprintf(s.Err, "cannot cancel run %s: %v\n", name, errs.FromRPC(err))
+		return exitLost
 	}
 	fmt.Fprintf(s.Err, "cancelled run %s\n", name)
 	return exitStopped
@@ -114,9 +115,9 @@ func (f following) interrupted(c *client, s Streams, name string) error {
 
 func codeOf(r *provisionrv1.WorkflowRun) error {
 	switch r.GetState() {
-	case "succeeded":
+	case runstate.Succeeded:
 		return nil
-	case "failed":
+	case runstate.Failed:
 		return exitError
 	}
 	return exitStopped
@@ -124,26 +125,21 @@ func codeOf(r *provisionrv1.WorkflowRun) error {
 
 func stateCell(state string) cell {
 	switch state {
-	case "succeeded", "ready":
+	case runstate.Succeeded:
 		return cell{state, green}
-	case "failed", "unknown", "rejected":
+	case runstate.Failed, runstate.Unknown, runstate.Rejected:
 		return cell{state, red}
 	case "":
 		return cell{"-", plain}
-	case "pending", "skipped", "cancelled", "expired":
+	case runstate.Pending, runstate.Skipped, runstate.Cancelled, runstate.Expired:
 		return cell{state, plain}
 	}
 	return cell{state, yellow}
 }
 
-// tree shows a run: its steps, and the machines of the one at work and of those that failed.
+// tree renders a run: its steps, their approvals, and the machines of the current step and of steps that failed.
 func tree(r *provisionrv1.WorkflowRun, colour bool) []string {
-	name := r.GetMetadata().GetName()
-	head := fmt.Sprintf("run %s %s", name, states.State(r.GetState()))
-	if r.GetReason() != "" {
-		head += ": " + clean(r.GetReason())
-	}
-	lines := []string{head}
+	lines := []string{clean(runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))}
 	t := table{}
 	begun := 0
 	for i, s := range r.GetSteps() {
@@ -154,7 +150,10 @@ func tree(r *provisionrv1.WorkflowRun, colour bool) []string {
 			begun = int(s.GetStep()) + 1
 		}
 		t.add("  "+what, stateCell(s.GetState()), took(s.GetStarted().AsTime(), s.GetEnded().AsTime(), s.GetEnded() != nil), clean(s.GetReason()))
-		if i == len(r.GetSteps())-1 || s.GetState() == "failed" {
+		for _, a := range s.GetGate().GetAnswers() {
+			t.add("", "", "", clean(answerLine(a)))
+		}
+		if i == len(r.GetSteps())-1 || s.GetState() == runstate.Failed {
 			for _, m := range s.GetMachines() {
 				t.add("    "+m.GetName(), stateCell(m.GetState()), took(m.GetStarted().AsTime(), m.GetEnded().AsTime(), m.GetEnded() != nil), clean(m.GetReason()))
 			}
@@ -162,21 +161,38 @@ func tree(r *provisionrv1.WorkflowRun, colour bool) []string {
 	}
 	if r.GetEnded() == nil && r.GetOutcome() == "" {
 		for _, s := range r.GetSpec().GetSteps()[min(begun, len(r.GetSpec().GetSteps())):] {
-			t.add("  "+s.GetName(), stateCell("pending"), "", "")
+			t.add("  "+s.GetName(), stateCell(runstate.Pending), "", "")
 		}
 	}
-	lines = append(lines, t.lines(colour)...)
-	if n := len(r.GetSteps()); n > 0 && r.GetState() == "waiting" {
-		gate := r.GetSteps()[n-1].GetGate()
-		for _, line := range gate.GetShown() {
-			lines = append(lines, "| "+clean(line))
-		}
-		for _, a := range gate.GetAnswers() {
-			lines = append(lines, fmt.Sprintf("| %s said yes: %s", a.GetCaller().GetName(), clean(a.GetComment())))
-		}
+	return slices.Concat(lines, t.lines(colour), approvalRequest(r))
+}
+
+// openGate returns the approval that a run is waiting for, or nil.
+func openGate(r *provisionrv1.WorkflowRun) *provisionrv1.Gate {
+	if n := len(r.GetSteps()); n > 0 && r.GetOutcome() == "" && r.GetSteps()[n-1].GetState() == runstate.Waiting {
+		return r.GetSteps()[n-1].GetGate()
+	}
+	return nil
+}
+
+// approvalRequest renders the open approval of a run, if any, with the commands that answer it.
+func approvalRequest(r *provisionrv1.WorkflowRun) (lines []string) {
+	for _, line := range openGate(r).GetShown() {
+		lines = append(lines, "| "+clean(line))
+	}
+	if name := r.GetMetadata().GetName(); len(lines) > 0 {
 		lines = append(lines, "provisionr workflow approve "+name, "provisionr workflow reject "+name+" --message WHY")
 	}
 	return lines
+}
+
+func answerLine(a *provisionrv1.ApprovalAnswer) string {
+	verb := "rejected"
+	if a.GetApproved() {
+		verb = "approved"
+	}
+	line := fmt.Sprintf("%s by %s from %s at %s: %s", verb, a.GetCaller().GetName(), a.GetFrom(), a.GetTime().AsTime().Format(time.RFC3339), a.GetComment())
+	return strings.TrimSuffix(line, ": ")
 }
 
 func took(from, to time.Time, ended bool) string {
@@ -189,51 +205,86 @@ func took(from, to time.Time, ended bool) string {
 	return to.Sub(from).Round(time.Second).String()
 }
 
-// log tells a run line by line: each change once, and what commands print.
-type log struct {
-	said map[string]bool
+// runLog turns successive revisions of a run into lines, each printed once.
+type runLog struct {
+	printed map[string]bool
+	// tails holds the output last seen of each attempt at a step. That of a Rundeck job is a moving window over its log.
+	tails map[string][]string
+	lines []string
 }
 
-func (l *log) news(r *provisionrv1.WorkflowRun) []string {
-	if l.said == nil {
-		l.said = map[string]bool{}
-	}
-	var lines []string
-	say := func(key, line string) {
-		if !l.said[key] {
-			l.said[key] = true
-			lines = append(lines, clean(strings.TrimSuffix(line, ": ")))
-		}
-	}
+func newRunLog() *runLog { return &runLog{printed: map[string]bool{}, tails: map[string][]string{}} }
+
+// update returns the lines that are new in this revision.
+func (l *runLog) update(r *provisionrv1.WorkflowRun) []string {
+	l.lines = nil
 	for i, s := range r.GetSteps() {
-		step := fmt.Sprintf("step %s", s.GetName())
-		if s.GetUndoes() {
-			step = "undo of step " + s.GetName()
-		}
-		say(fmt.Sprintf("%d.%d", i, s.GetAttempt()), step+" begins")
-		for _, m := range s.GetMachines() {
-			for n, c := range m.GetResults() {
-				key := fmt.Sprintf("%d.%s.%d", i, m.GetName(), n)
-				if l.said[key] {
-					continue
-				}
-				say(key, m.GetName()+" $ "+firstLine(c.GetCommand()))
-				for line := range strings.Lines(c.GetOutput()) {
-					lines = append(lines, m.GetName()+": "+clean(strings.TrimRight(line, "\r\n")))
-				}
-				if c.GetExit() != 0 || c.GetError() != "" {
-					lines = append(lines, clean(fmt.Sprintf("%s: exit %d %s", m.GetName(), c.GetExit(), c.GetError())))
-				}
-			}
-			if state := m.GetState(); state == "failed" || state == "unknown" || state == "succeeded" || state == "skipped" {
-				say(fmt.Sprintf("%d.%d.%s.%s.%d", i, s.GetAttempt(), m.GetName(), state, m.GetAttempt()), fmt.Sprintf("%s %s: %s", m.GetName(), state, m.GetReason()))
-			}
-		}
-		if s.GetEnded() != nil {
-			say(fmt.Sprintf("%d.%d.end", i, s.GetAttempt()), fmt.Sprintf("%s %s: %s", step, s.GetState(), s.GetReason()))
-		}
+		l.step(i, s)
 	}
-	say(fmt.Sprintf("state.%s.%d", r.GetState(), r.GetSince().AsTime().UnixNano()), fmt.Sprintf("run %s %s: %s", r.GetMetadata().GetName(), states.State(r.GetState()), r.GetReason()))
+	l.once("state "+r.GetState()+r.GetSince().String(), runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))
+	l.once("asked "+openGate(r).GetAsked().String(), approvalRequest(r)...)
+	return l.lines
+}
+
+func (l *runLog) once(key string, lines ...string) {
+	if !l.printed[key] {
+		l.printed[key] = true
+		l.add(lines)
+	}
+}
+
+func (l *runLog) add(lines []string) {
+	for _, line := range lines {
+		l.lines = append(l.lines, clean(strings.TrimSuffix(line, ": ")))
+	}
+}
+
+func (l *runLog) step(index int, s *provisionrv1.StepRun) {
+	attempt, name := fmt.Sprint(index, s.GetAttempt()), "step "+s.GetName()
+	if s.GetUndoes() {
+		name = "undo of " + name
+	}
+	l.once(attempt, name+" begins")
+	for _, m := range s.GetMachines() {
+		l.machine(fmt.Sprint(index, " ", m.GetName()), m)
+	}
+	for _, a := range s.GetGate().GetAnswers() {
+		l.once(name+answerLine(a), name+" "+answerLine(a))
+	}
+	if len(s.GetMachines()) == 0 {
+		seen, tail := l.tails[attempt], labelLines(s.GetName(), s.GetOutput())
+		overlap := min(len(seen), len(tail))
+		for !slices.Equal(seen[len(seen)-overlap:], tail[:overlap]) {
+			overlap--
+		}
+		l.add(tail[overlap:])
+		l.tails[attempt] = tail
+	}
+	if s.GetEnded() != nil {
+		l.once(attempt+s.GetState(), fmt.Sprintf("%s %s: %s", name, s.GetState(), s.GetReason()))
+	}
+}
+
+func (l *runLog) machine(key string, m *provisionrv1.MachineRun) {
+	for i, c := range m.GetResults() {
+		lines := append([]string{m.GetName() + " $ " + firstLine(c.GetCommand())}, labelLines(m.GetName(), c.GetOutput())...)
+		if c.GetError() != "" {
+			lines = append(lines, m.GetName()+": "+c.GetError())
+		} else if c.GetExit() != 0 {
+			lines = append(lines, fmt.Sprintf("%s: exit %d", m.GetName(), c.GetExit()))
+		}
+		l.once(fmt.Sprint(key, " ", i), lines...)
+	}
+	if m.GetEnded() != nil && m.GetState() != runstate.Settling {
+		l.once(key+m.GetState()+m.GetEnded().String(), fmt.Sprintf("%s %s: %s", m.GetName(), m.GetState(), m.GetReason()))
+	}
+}
+
+// labelLines splits output into lines that begin with a label.
+func labelLines(label, output string) (lines []string) {
+	for line := range strings.Lines(output) {
+		lines = append(lines, label+": "+strings.TrimRight(line, "\r\n"))
+	}
 	return lines
 }
 

@@ -3,34 +3,40 @@ package cli_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"path/filepath"
 	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 )
 
-// runs starts runs of workflows, and notes which are steered.
+// runs is the workflow service of the fake server.
 type runs struct {
 	provisionrv1.UnimplementedWorkflowServiceServer
-	// starting is called before a start is answered.
+	// starting is called before a start is answered. It may be nil.
 	starting func()
-	steered  []string
+	// revisions are the successive revisions of the run patch-1.
+	revisions    []*provisionrv1.WorkflowRun
+	startRequest *provisionrv1.RunWorkflowRequest
+	steered      []string
 }
 
-func (r *runs) RunWorkflow(context.Context, *provisionrv1.RunWorkflowRequest) (*provisionrv1.RunWorkflowResponse, error) {
-	r.starting()
+func (r *runs) RunWorkflow(_ context.Context, req *provisionrv1.RunWorkflowRequest) (*provisionrv1.RunWorkflowResponse, error) {
+	if r.startRequest = req; r.starting != nil {
+		r.starting()
+	}
 	return &provisionrv1.RunWorkflowResponse{Started: true, Run: &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "patch-1"}}}, nil
 }
 
-func (r *runs) GetWorkflowRun(context.Context, *provisionrv1.GetWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
-	return &provisionrv1.WorkflowRun{
-		Metadata: &provisionrv1.Metadata{Name: "patch-1"}, State: "running",
-		Spec:  &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{{Name: "update"}, {Name: "tell"}}},
-		Steps: []*provisionrv1.StepRun{{Name: "update", State: "running", Machines: []*provisionrv1.MachineRun{{Name: "web-1", State: "waiting"}}}},
-	}, nil
+func (r *runs) GetWorkflowRun(_ context.Context, req *provisionrv1.GetWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
+	run := r.revisions[req.GetRevision()]
+	run.Metadata, run.Revision = &provisionrv1.Metadata{Name: "patch-1"}, req.GetRevision()+1
+	return run, nil
 }
 
 func (r *runs) SteerWorkflowRun(_ context.Context, req *provisionrv1.SteerWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
@@ -38,33 +44,70 @@ func (r *runs) SteerWorkflowRun(_ context.Context, req *provisionrv1.SteerWorkfl
 	return &provisionrv1.WorkflowRun{}, nil
 }
 
-// A run whose start was not answered yet when the signal came is cancelled all the same.
-func TestASignalCancelsWhatIsBeingStarted(t *testing.T) {
+func serveRun(t *testing.T, revisions ...*provisionrv1.WorkflowRun) *runs {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", path)
 	f := newFake(t)
 	f.addContext(t, path)
+	f.runs.revisions = revisions
+	return &f.runs
+}
+
+func workflow(ctx context.Context, args ...string) (string, error) {
+	var out bytes.Buffer
+	root := cli.New(cli.Streams{Out: &out, Err: io.Discard})
+	root.SetArgs(append([]string{"workflow"}, args...))
+	err := root.ExecuteContext(ctx)
+	return out.String(), err
+}
+
+func TestSignalDuringTheStartCancelsTheRun(t *testing.T) {
+	server := serveRun(t)
 	ctx, interrupt := context.WithCancel(t.Context())
-	f.starting = interrupt
-	root := cli.New(cli.Streams{Out: io.Discard, Err: io.Discard})
-	root.SetArgs([]string{"workflow", "run", "patch", "--follow", "--cancel-on-signal"})
-	if err := root.ExecuteContext(ctx); err == nil || err.Error() != "exit status 3" {
-		t.Errorf("it ended with %v", err)
+	server.starting = interrupt
+	if _, err := workflow(ctx, "run", "patch", "--follow", "--cancel-on-signal"); fmt.Sprint(err) != "exit status 3" {
+		t.Errorf("got %v, want exit status 3", err)
 	}
-	if len(f.steered) != 1 || f.steered[0] != "cancel patch-1" {
-		t.Errorf("steered: %q", f.steered)
+	if len(server.steered) != 1 || server.steered[0] != "cancel patch-1" {
+		t.Errorf("steered: %q", server.steered)
+	}
+}
+
+func TestWorkflowStartRequest(t *testing.T) {
+	server := serveRun(t)
+	_, err := workflow(t.Context(), "run", "patch", "--detach", "-p", `flags=a=1,b="2"`)
+	if req := server.startRequest; err != nil || req.GetParameters()["flags"] != `a=1,b="2"` || req.GetKey() == "" {
+		t.Errorf("got %v, %v; want the value as typed, and a key that makes a retry safe", req, err)
+	}
+}
+
+func TestWorkflowExitCodes(t *testing.T) {
+	for state, code := range map[string]int{"failed": 1, "rejected": 3, "expired": 3, "cancelled": 3} {
+		serveRun(t, &provisionrv1.WorkflowRun{State: state, Ended: timestamppb.Now()})
+		if _, err := workflow(t.Context(), "run", "patch"); fmt.Sprint(err) != fmt.Sprint("exit status ", code) {
+			t.Errorf("%s: got %v, want exit status %d", state, err, code)
+		}
+	}
+}
+
+func TestFollowPrintsEachLineOfAMovingLogOnce(t *testing.T) {
+	serveRun(t,
+		&provisionrv1.WorkflowRun{State: "running", Steps: []*provisionrv1.StepRun{{Name: "job", Output: "a\nb"}}},
+		&provisionrv1.WorkflowRun{State: "succeeded", Ended: timestamppb.Now(), Steps: []*provisionrv1.StepRun{{Name: "job", Output: "b\nc"}}})
+	out, err := workflow(t.Context(), "logs", "patch-1", "--follow")
+	if want := "step job begins\njob: a\njob: b\nrun patch-1 is running\njob: c\nrun patch-1 succeeded\n"; err != nil || out != want {
+		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
 }
 
 func TestShowARun(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "config.yaml")
-	t.Setenv("PROVISIONR_CONFIG", path)
-	newFake(t).addContext(t, path)
-	var out bytes.Buffer
-	root := cli.New(cli.Streams{Out: &out, Err: io.Discard})
-	root.SetArgs([]string{"workflow", "show", "patch-1"})
-	err := root.ExecuteContext(t.Context())
-	if want := "run patch-1 is running\n  update    running\n    web-1   waiting\n  tell      pending\n"; err != nil || out.String() != want {
-		t.Errorf("%v\n%s\nwant\n%s", err, &out, want)
+	serveRun(t, &provisionrv1.WorkflowRun{
+		State: "running",
+		Spec:  &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{{Name: "update"}, {Name: "tell"}}},
+		Steps: []*provisionrv1.StepRun{{Name: "update", State: "running", Machines: []*provisionrv1.MachineRun{{Name: "web-1", State: "waiting"}}}},
+	})
+	out, err := workflow(t.Context(), "show", "patch-1")
+	if want := "run patch-1 is running\n  update    running\n    web-1   waiting\n  tell      pending\n"; err != nil || out != want {
+		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
 }

@@ -1,0 +1,48 @@
+// Package runstate names the states of workflow runs, of their steps and of the machines in a step, as the API reports them.
+package runstate
+
+// States that runs, steps and machines share.
+const (
+	Running = "running"
+	// Waiting is for an approval on a run or a step, and for a turn on a machine.
+	Waiting   = "waiting"
+	Succeeded = "succeeded"
+	Failed    = "failed"
+)
+
+// States of runs.
+const (
+	Paused = "paused"
+	// Undoing means that the outcome is decided: commands are being stopped, and undo steps run.
+	Undoing   = "undoing"
+	Rejected  = "rejected"
+	Expired   = "expired"
+	Cancelled = "cancelled"
+)
+
+// States of steps and machines.
+const (
+	// Pending means that the machine's wave has not begun.
+	Pending = "pending"
+	// Settling means that the machine has finished its steps, and keeps its turn until it and its pool are healthy.
+	Settling = "settling"
+	Skipped  = "skipped"
+	// Unknown means that a command or request may have taken effect, and its result was lost.
+	Unknown = "unknown"
+)
+
+// Final reports whether a run in this state has ended.
+func Final(state string) bool {
+	return state == Succeeded || state == Failed || state == Rejected || state == Expired || state == Cancelled
+}
+
+// Describe returns a sentence about the state of a run. The reason may be empty.
+func Describe(run, state, reason string) string {
+	if state != Succeeded && state != Failed {
+		state = "is " + state
+	}
+	if reason != "" {
+		state += ": " + reason
+	}
+	return "run " + run + " " + state
+}

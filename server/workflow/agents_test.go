@@ -1,0 +1,133 @@
+package workflow
+
+import (
+	"context"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// agents models agent/task for the machines of a world. A command takes two seconds, or as long as "sleep DURATION" says, and prints
+// its arguments with environment variables expanded. Each collected file has 1 MiB. The `last` command succeeds on web-1.
+type agents struct {
+	tasks []*task
+	// failing lists the commands that exit with 3, as "SLOT COMMAND".
+	failing []string
+	// askError replaces the answers about tasks if it is set. The requests still arrive.
+	askError error
+}
+
+type task struct {
+	id, machine string
+	// command is "SLOT COMMAND".
+	command    string
+	start, end time.Time
+	hadTurn    bool
+	result     *agentv1.TaskResult
+}
+
+func (w *world) fail(commands ...string) { w.locked(func() { w.failing = commands }) }
+
+func (w *world) commands() (all []string) {
+	w.locked(func() {
+		for _, t := range w.tasks {
+			all = append(all, t.command)
+		}
+	})
+	return all
+}
+
+// killAgent loses the commands that are running on a machine. The agent reconnects within a second.
+func (w *world) killAgent(slot string) {
+	w.locked(func() {
+		for _, t := range w.tasks {
+			if t.machine == w.id(slot) && time.Now().Before(t.end) {
+				t.end, t.result = time.Now(), &agentv1.TaskResult{State: "unknown", Error: "the agent restarted"}
+			}
+		}
+	})
+	w.Connect(w.id(slot), false)
+}
+
+func (w *world) HasSession(id string) bool {
+	connected, _ := w.Connected()
+	return connected[id]
+}
+
+func (w *world) Verify(ctx context.Context, id string) error {
+	if !sleep(ctx, w.Tick+time.Millisecond) || !w.HasSession(id) { // Agents report once a tick.
+		return errs.New(errs.Unavailable, "no session")
+	}
+	return nil
+}
+
+func (w *world) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	switch {
+	case ctx.Err() != nil || !w.HasSession(id):
+		return nil, errs.New(errs.Unavailable, "no session")
+	case len(ask.GetExamine().GetLast()) > 0:
+		return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: &agentv1.Examination{Last: id == w.id("web-1")}}}, nil
+	case ask.GetTask() == nil:
+		return w.World.Ask(ctx, id, ask)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: w.do(id, ask.GetTask())}}, w.askError
+}
+
+func (w *world) do(machine string, request *agentv1.Task) *agentv1.TaskResult {
+	killed := &agentv1.TaskResult{State: "ended", Error: "killed"}
+	i := slices.IndexFunc(w.tasks, func(t *task) bool { return t.id == request.GetId() && t.machine == machine })
+	switch {
+	case i < 0 && request.GetCancel():
+		return killed
+	case i < 0:
+		w.tasks = append(w.tasks, w.newTask(machine, request))
+	case !time.Now().Before(w.tasks[i].end):
+		return w.tasks[i].result
+	case request.GetCancel():
+		w.tasks[i].end, w.tasks[i].result = time.Now(), killed
+		return killed
+	}
+	return &agentv1.TaskResult{State: "running"}
+}
+
+func (w *world) newTask(machine string, request *agentv1.Task) *task {
+	m, args := w.Read().Machine(machine), strings.Join(request.GetCommand()[1:], " ")
+	takes, err := time.ParseDuration(args)
+	if err != nil {
+		takes = 2 * time.Second
+	}
+	output := os.Expand(args, func(name string) string { return request.GetEnvironment()[name] })
+	t := &task{
+		id: request.GetId(), machine: machine, command: m.GetSpec().GetSlot() + " " + strings.Join(request.GetCommand(), " "),
+		start: time.Now(), end: time.Now().Add(takes), hadTurn: m.GetStatus().GetTurn() != nil,
+		result: &agentv1.TaskResult{State: "ended", Output: []byte(output)},
+	}
+	if slices.Contains(w.failing, t.command) {
+		t.result.Exit = 3
+	}
+	for _, path := range request.GetCollect() {
+		t.result.Files = append(t.result.Files, &agentv1.TaskFile{Path: path, Data: make([]byte, 1<<20)})
+	}
+	return t
+}
+
+// heldBudget checks that every command ran in a turn, and no two at a time.
+func (w *world) heldBudget() {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i, t := range w.tasks {
+		if !t.hadTurn {
+			w.t.Errorf("%s ran without a turn", t.command)
+		}
+		if i > 0 && t.start.Before(w.tasks[i-1].end) {
+			w.t.Errorf("%s overlapped with %s", t.command, w.tasks[i-1].command)
+		}
+	}
+}

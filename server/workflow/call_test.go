@@ -1,0 +1,76 @@
+package workflow
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httptrace"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// handlerTransport serves requests in memory. A handler that writes no body breaks the connection.
+type handlerTransport struct{ http.Handler }
+
+func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if trace := httptrace.ContextClientTrace(req.Context()); trace != nil {
+		trace.GotConn(httptrace.GotConnInfo{})
+	}
+	response := httptest.NewRecorder()
+	if h.ServeHTTP(response, req); response.Body.Len() == 0 || req.Context().Err() != nil {
+		return nil, errors.New("connection reset by peer")
+	}
+	return response.Result(), nil
+}
+
+// serve routes the loop's HTTP requests to a handler.
+func (w *world) serve(h http.HandlerFunc) {
+	w.addSecret()
+	w.transport = handlerTransport{h}
+	w.failOver()
+	time.Sleep(time.Second)
+}
+
+const post = `{name: call, call: {url: "https://hooks.example/deploy"}}`
+
+func TestCallEscapesValuesAndRedactsItsToken(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.serve(func(out http.ResponseWriter, r *http.Request) {
+			fmt.Fprintln(out, r.Method, r.URL.RequestURI(), r.Header.Get("Authorization"))
+		})
+		w.launch(`{name: a, tell: "x y/?"}`, `{name: b, call: {url: 'https://hooks.example/{{ output "a" }}', secret: token}}`)
+		w.contains(state.CurrentStep(w.reaches(runstate.Succeeded, "")).GetOutput(), "POST /x%20y%2F%3F Bearer [secret token]")
+	})
+}
+
+func TestCallFailsOnAnErrorStatus(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.serve(func(out http.ResponseWriter, _ *http.Request) { http.Error(out, "frozen", http.StatusConflict) })
+		w.launch(post)
+		w.reaches(runstate.Failed, "hooks.example answered 409: frozen")
+	})
+}
+
+func TestCallWithoutAResponseIsUnknown(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.serve(func(http.ResponseWriter, *http.Request) {})
+		w.launch(post)
+		w.reaches(runstate.Paused, "unknown")
+		w.must(w.steer("skip"))
+		w.reaches(runstate.Succeeded, "")
+	})
+}
+
+func TestNewLeaderDoesNotRepeatACall(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		w.launch(post)
+		time.Sleep(time.Second)
+		w.failOver()
+		w.reaches(runstate.Paused, "the previous one may have sent the request")
+	})
+}

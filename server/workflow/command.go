@@ -1,0 +1,129 @@
+package workflow
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// longPoll is how long an agent holds back its answer while a command runs. askTimeout bounds any request to an agent.
+	longPoll   = 20 * time.Second
+	askTimeout = longPoll + 15*time.Second
+	// resultGrace is how long a machine has to report a command that is overdue or cancelled, before the result counts as unknown.
+	resultGrace = 2 * time.Minute
+	// minRedacted is the length of the shortest line of a secret that is redacted. Shorter ones, like "}", match everywhere.
+	minRedacted = 4
+)
+
+// command runs a task on a machine. The agent deduplicates by task id, so the same request both starts the task and polls it.
+type command struct {
+	machine string
+	task    *agentv1.Task
+	// secrets maps environment variables to the names of secrets.
+	secrets  map[string]string
+	deadline time.Time
+}
+
+func (c command) execute(ctx context.Context, x *executor) outcome {
+	return c.poll(ctx, x, c.deadline, x.inherited)
+}
+
+func (c command) abort(ctx context.Context, x *executor) outcome {
+	return c.poll(ctx, x, time.Now(), true)
+}
+
+// poll sends the task until the agent reports its result. From the deadline on it sends a cancellation instead, which starts nothing
+// and still returns the result of a task that has finished. sent says whether the agent may have the task already.
+func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent bool) outcome {
+	task := proto.CloneOf(c.task)
+	task.Id, task.Wait = x.key, durationpb.New(longPoll)
+	used := secrets{}
+	for variable, name := range c.secrets {
+		value, err := used.open(x, name)
+		if err != nil {
+			return outcome{problem: err.Error(), unknown: sent}
+		}
+		task.Environment[variable] = value
+	}
+	giveUp := time.Now().Add(max(0, time.Until(deadline)) + resultGrace)
+	for ctx.Err() == nil {
+		overdue := !time.Now().Before(deadline)
+		m := x.Store.Read().Machine(c.machine)
+		switch {
+		case gone(m):
+			return outcome{problem: "the machine was terminated", unknown: sent}
+		case time.Now().After(giveUp):
+			return outcome{problem: "the machine did not report a result in time", unknown: sent}
+		case x.Agents.HasSession(c.machine):
+			request := proto.CloneOf(task)
+			request.Cancel = overdue
+			answer, err := x.ask(ctx, c.machine, askTimeout, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: request}})
+			if err == nil && answer.GetTask().GetState() != "running" {
+				return taskOutcome(answer.GetTask(), used)
+			}
+			if errs.Is(err, errs.Conflict) && !sent { // Refusing a later poll says nothing about the command.
+				return outcomeOf(err)
+			}
+			sent = true
+		case !sent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
+			return outcome{problem: "unreachable: its agent is not connected"}
+		}
+		sleep(ctx, retryInterval)
+	}
+	return outcome{}
+}
+
+func (x *executor) ask(ctx context.Context, machine string, timeout time.Duration, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return x.Agents.Ask(ctx, machine, ask)
+}
+
+func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
+	out := outcome{
+		unknown: r.GetState() != "ended", exit: r.GetExit(), problem: clip(used.redact(r.GetError())), output: clip(used.redact(string(r.GetOutput()))),
+	}
+	for _, f := range r.GetFiles() {
+		data := []byte(used.redact(string(f.GetData())))
+		out.files = append(out.files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Data: data, Error: f.GetError()})
+	}
+	return out
+}
+
+// secrets maps each line of the secrets that an operation uses to the name of its secret.
+type secrets map[string]string
+
+// open returns the value of a secret and remembers it for redact.
+func (s secrets) open(x *executor, name string) (string, error) {
+	record := x.Store.Read().Secret(name)
+	if record == nil {
+		return "", errs.New(errs.NotFound, "cannot find secret %q: set it with `provisionr secret set %s`", name, name)
+	}
+	value, err := x.Secret(record)
+	for line := range strings.Lines(string(value)) {
+		if line = strings.TrimSpace(line); len(line) >= minRedacted {
+			s[line] = name
+		}
+	}
+	return string(value), err
+}
+
+// redact replaces secrets by their names. The longest match wins, because one secret may contain another.
+func (s secrets) redact(text string) string {
+	var pairs []string
+	for _, line := range slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
+		pairs = append(pairs, line, "[secret "+s[line]+"]")
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
+}

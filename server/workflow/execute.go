@@ -1,0 +1,185 @@
+package workflow
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxNesting bounds the length of a chain of runs that start each other.
+const maxNesting = 5
+
+// executor is the environment of one operation.
+type executor struct {
+	*term
+	operation
+	// inherited means that an earlier leader may have begun the operation.
+	inherited bool
+}
+
+// report hands progress or the final outcome to the planner, unless the operation was cancelled.
+func (x *executor) report(ctx context.Context, out outcome) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if ctx.Err() != nil {
+		return
+	}
+	x.outcomes[x.id] = out
+	select {
+	case x.reported <- struct{}{}:
+	default:
+	}
+}
+
+// caller is the starter, limited to the workflow's role: an operator can edit an operator's workflow, and must not gain the rights of
+// an admin who runs it.
+func (x *executor) caller() *provisionrv1.Caller {
+	c := state.ShallowCopy(x.run.GetStarter())
+	c.Role = min(c.GetRole(), state.RoleOf(x.run.GetSpec().GetRole()))
+	return c
+}
+
+// persist repeats an idempotent call for as long as the cluster is unavailable.
+func persist(ctx context.Context, call func() error) error {
+	for {
+		err := call()
+		if !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.Timeout) || !sleep(ctx, retryInterval) {
+			return err
+		}
+	}
+}
+
+// notify sends a message to the notification targets. A new leader may send it again.
+type notify string
+
+func (n notify) execute(ctx context.Context, x *executor) outcome {
+	name := x.run.GetMetadata().GetName()
+	err := x.Notify(ctx, "run "+name, string(n))
+	if err != nil && ctx.Err() == nil {
+		x.Logger.Warn("cannot send a notification", "run", name, "error", err)
+	}
+	out := outcomeOf(err)
+	out.output = clip(string(n))
+	return out
+}
+
+// scalePool resizes a pool and waits until it is ready.
+type scalePool struct {
+	pool string
+	size uint32
+}
+
+func (s scalePool) execute(ctx context.Context, x *executor) outcome {
+	if err := persist(ctx, func() error { return x.Actor.Scale(ctx, x.caller(), x.key, s.pool, s.size) }); err != nil {
+		return outcomeOf(err)
+	}
+	return x.awaitPools(ctx, s.pool)
+}
+
+// applyManifest applies a manifest and waits until its pools are ready.
+type applyManifest string
+
+func (a applyManifest) execute(ctx context.Context, x *executor) outcome {
+	var pools []string
+	err := persist(ctx, func() (err error) {
+		pools, err = x.Actor.Apply(ctx, x.caller(), x.key, string(a))
+		return err
+	})
+	if err != nil {
+		return outcomeOf(err)
+	}
+	return x.awaitPools(ctx, pools...)
+}
+
+// removeMachine takes the machine with this id out of its pool.
+type removeMachine string
+
+func (r removeMachine) execute(ctx context.Context, x *executor) outcome {
+	return outcomeOf(persist(ctx, func() error { return x.Actor.Remove(ctx, x.caller(), x.key, string(r)) }))
+}
+
+// childRun runs another workflow to its end. The run has the operation's key, so it starts only once.
+type childRun struct {
+	workflow   string
+	parameters map[string]string
+}
+
+func (c childRun) execute(ctx context.Context, x *executor) outcome {
+	if err := persist(ctx, func() error { return c.start(ctx, x) }); err != nil && !errs.Is(err, errs.Exists) {
+		return outcomeOf(err)
+	}
+	child := c.await(ctx, x)
+	name := child.GetMetadata().GetName()
+	if child.GetState() != runstate.Succeeded {
+		return outcome{handle: name, problem: fmt.Sprintf("run %s ended as %s: %s", name, child.GetState(), child.GetReason())}
+	}
+	return outcome{handle: name, output: state.CurrentStep(child).GetOutput()}
+}
+
+func (c childRun) start(ctx context.Context, x *executor) error {
+	s := x.Store.Read()
+	if s.RunWithKey(c.workflow, x.key) != nil {
+		return nil
+	}
+	parent := x.run.GetMetadata().GetName()
+	if len(slices.Collect(lineage(s, parent))) >= maxNesting {
+		return errs.New(errs.Exhausted, "cannot run workflow %s: workflows nest at most %d deep", c.workflow, maxNesting)
+	}
+	start, err := Prepare(s, c.workflow, c.parameters, x.caller())
+	if err != nil {
+		return err
+	}
+	start.Run.Key, start.Run.Parent, start.Run.Cause = x.key, parent, "run "+parent
+	return x.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
+}
+
+// await returns the child once it has ended.
+func (c childRun) await(ctx context.Context, x *executor) *provisionrv1.WorkflowRun {
+	for {
+		changed := x.Store.Watch(state.TableRuns)
+		child := x.Store.Read().RunWithKey(c.workflow, x.key)
+		if child == nil || child.GetEnded() != nil {
+			return child
+		}
+		name := child.GetMetadata().GetName()
+		x.report(ctx, outcome{handle: name, problem: fmt.Sprintf("run %s is %s", name, child.GetState())})
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return child
+		}
+	}
+}
+
+// abort cancels the child and waits for it, so that its steps are undone before the parent's.
+func (c childRun) abort(ctx context.Context, x *executor) outcome {
+	child := x.Store.Read().RunWithKey(c.workflow, x.key)
+	if child == nil {
+		return outcome{}
+	}
+	cancel := &raftlogv1.SteerRun{Run: child.GetMetadata().GetName(), Action: "cancel", Reason: "run " + child.GetParent() + " stopped it"}
+	err := persist(ctx, func() error {
+		return x.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: cancel}})
+	})
+	if err != nil && !errs.Is(err, errs.Conflict) { // A conflict means that it has ended.
+		return outcomeOf(err)
+	}
+	c.await(ctx, x)
+	return outcome{}
+}
+
+// lineage yields the named run and then its ancestors.
+func lineage(s *state.Snapshot, name string) iter.Seq[*provisionrv1.WorkflowRun] {
+	return func(yield func(*provisionrv1.WorkflowRun) bool) {
+		for r, n := s.Run(name), 0; r != nil && n < maxNesting && yield(r); n++ {
+			r = s.Run(r.GetParent())
+		}
+	}
+}

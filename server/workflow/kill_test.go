@@ -1,0 +1,143 @@
+package workflow
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The faults of TestKills.
+const (
+	leaderBeforeCommit = iota
+	leaderAfterCommit
+	agentKilled
+	machineReset
+	machineDestroyed
+	faultKinds
+)
+
+// TestKills injects each kind of fault at each of a run's first 40 commits, which are more than it needs when undisturbed, and further
+// faults at random. A person approves, and retries whatever pauses the run.
+func TestKills(t *testing.T) {
+	stride := 1
+	if testing.Short() {
+		stride = 13
+	}
+	for seed := 0; seed < 40*faultKinds; seed += stride {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inWorld(t, 3, func(w *world) {
+				k := &killer{world: w, seed: seed, random: rand.New(rand.NewPCG(uint64(seed), 0))}
+				k.runToEnd()
+				k.checkCommands()
+				w.heldBudget()
+			})
+		})
+	}
+}
+
+type killer struct {
+	*world
+	seed, commits int
+	random        *rand.Rand
+	leaderDead    atomic.Bool
+	// destroyed is the slot of the one machine that is lost for good, if any.
+	destroyed string
+}
+
+func (k *killer) inject(commit func() error) error {
+	fault := -1
+	if k.commits == k.seed/faultKinds {
+		fault = k.seed % faultKinds
+	} else if k.random.IntN(10) == 0 {
+		fault = k.random.IntN(machineDestroyed)
+	}
+	k.commits++
+	slot := "web-1"
+	if busy := inState(state.CurrentStep(k.run()), runstate.Waiting, runstate.Running, runstate.Settling); len(busy) > 0 {
+		slot = busy[0].GetName()
+	}
+	switch fault {
+	case leaderBeforeCommit:
+		k.crash()
+	case leaderAfterCommit:
+		defer k.crash()
+	case machineDestroyed:
+		k.destroyed = slot
+		fallthrough
+	case agentKilled, machineReset:
+		// It strikes either at the boundary or within the command that follows.
+		time.AfterFunc(time.Duration(k.random.IntN(2))*time.Second, func() { k.strike(fault, slot) })
+	}
+	return commit()
+}
+
+func (k *killer) crash() {
+	k.killLeader()
+	k.leaderDead.Store(true)
+}
+
+func (k *killer) strike(fault int, slot string) {
+	switch k.killAgent(slot); fault {
+	case machineReset:
+		k.Bounce(k.id(slot))
+	case machineDestroyed:
+		k.destroy(slot)
+	}
+}
+
+func (k *killer) runToEnd() {
+	k.aroundCommit = k.inject
+	k.failOver()
+	k.launch(`{name: work, onFailure: pause, machines: {pool: web, waves: ["1", "100%"], approve: {}, steps: [{run: [stop]}, {run: [start]}]}}`,
+		`{name: done, tell: done}`)
+	approvals := 0
+	k.Until("the run ends", func(*state.Snapshot) bool {
+		if k.leaderDead.Swap(false) {
+			k.failOver()
+		}
+		if state.Blocked(k.run()) {
+			k.must(k.steer("retry"))
+		}
+		if k.run().GetState() == runstate.Waiting && k.approve("bob") == nil {
+			approvals++
+		}
+		if approvals == 0 && len(inState(state.CurrentStep(k.run()), runstate.Running, runstate.Succeeded)) > 1 {
+			k.t.Fatal("a second machine started without approval")
+		}
+		return k.run().GetEnded() != nil
+	})
+	k.reaches(runstate.Succeeded, "")
+	k.contains(k.notified(), "done")
+	k.outage()
+	if voided := len(k.events("WorkflowQuestionChanged")); approvals < 1 || approvals > 1+voided {
+		k.t.Errorf("%d approvals were accepted, and %d voided", approvals, voided)
+	}
+}
+
+// checkCommands checks that each command completed once on each machine, and that each interrupted one paused the run.
+func (k *killer) checkCommands() {
+	completed, interrupted := map[string]int{}, 0
+	for _, t := range k.tasks {
+		if t.result.GetState() == "unknown" {
+			interrupted++
+		} else {
+			completed[t.command]++
+		}
+	}
+	if pauses := len(k.events("WorkflowPaused")); pauses < interrupted {
+		k.t.Errorf("%d commands were interrupted, but the run paused %d times", interrupted, pauses)
+	}
+	for _, slot := range []string{"web-1", "web-2", "web-3"} {
+		for _, command := range []string{slot + " stop", slot + " start"} {
+			if n := completed[command]; n > 1 || n == 0 && slot != k.destroyed {
+				k.t.Errorf("%s completed %d times: %q", command, n, k.commands())
+			}
+		}
+	}
+	k.t.Logf("%d commits, %d commands interrupted", k.commits, interrupted)
+}

@@ -1,0 +1,370 @@
+package workflow
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// settleTimeout is how long a machine and its pool may take to be healthy after the machine's last step.
+	settleTimeout = 20 * time.Minute
+	// maxBackoff bounds the delay before a retry, which starts at one second and doubles.
+	maxBackoff = time.Minute
+
+	// maxReason and maxCommand bound the recorded reason of a machine and text of a command, in bytes.
+	maxReason  = 256
+	maxCommand = 4096
+	// maxKept bounds the results of one run, in bytes. Further results keep only their exit code.
+	maxKept = 32 << 20
+	// maxChange is the size in bytes at which a change leaves further commands and results to the next, so that it fits a log entry.
+	maxChange = 1 << 20
+)
+
+// machinePlanner plans one machine of a step: pending → waiting → running → settling → succeeded.
+type machinePlanner struct {
+	*wavePlanner
+	// m is the machine's progress: as committed until edited is set, then as it will be.
+	m      *provisionrv1.MachineRun
+	edited bool
+	// record is nil if the machine no longer exists.
+	record *provisionrv1.Machine
+}
+
+func (w *wavePlanner) machine(m *provisionrv1.MachineRun) *machinePlanner {
+	return &machinePlanner{wavePlanner: w, m: m, record: w.snapshot.Machine(m.GetId())}
+}
+
+// edit returns the version of the machine's progress that will be committed. It carries new results only.
+func (p *machinePlanner) edit() *provisionrv1.MachineRun {
+	if !p.edited {
+		p.m, p.edited = state.ShallowCopy(p.m), true
+		p.m.Results = nil
+		c := p.editRun()
+		c.Machines = append(c.Machines, p.m)
+	}
+	return p.m
+}
+
+func (p *machinePlanner) setReason(reason string) {
+	if reason = text.Clip(reason, maxReason); reason != p.m.GetReason() {
+		p.edit().Reason = reason
+	}
+}
+
+func (p *machinePlanner) set(to, reason string) {
+	p.edit().State = to
+	p.setReason(reason)
+}
+
+func (p *machinePlanner) end(to, reason string) {
+	p.set(to, reason)
+	p.edit().Ended = p.after(0)
+}
+
+func (p *machinePlanner) ready() bool {
+	return p.record.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+}
+func (p *machinePlanner) hasTurn() bool { return p.record.GetStatus().GetTurn() != nil }
+
+// gone reports whether a machine will never run a command again. A draining machine still can.
+func gone(m *provisionrv1.Machine) bool {
+	phase := m.GetStatus().GetPhase()
+	return m == nil || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE
+}
+
+// current returns the machine's current step. In waves an implicit last step has the machine prove itself again, because proofs
+// from before a command say nothing about the time after it.
+func (p *machinePlanner) current() *provisionrv1.MachineStep {
+	if int(p.m.GetStep()) >= len(p.steps) {
+		return &provisionrv1.MachineStep{Wait: &provisionrv1.Wait{}, Timeout: durationpb.New(settleTimeout)}
+	}
+	return p.steps[p.m.GetStep()]
+}
+
+func (p *machinePlanner) timeout() time.Duration {
+	s := p.current()
+	if s.GetAction() != "" {
+		return orDefault(s.GetTimeout(), actionTimeout)
+	}
+	return orDefault(s.GetTimeout(), commandTimeout+durationOf(s.GetWait()))
+}
+
+// attemptStart is when the current attempt starts. It is in the future during the back-off before a retry.
+func (p *machinePlanner) attemptStart() time.Time {
+	return p.m.GetDeadline().AsTime().Add(-p.timeout())
+}
+
+func (p *machinePlanner) attemptID() string {
+	return p.id(p.m.GetId(), p.m.GetStep(), p.m.GetAttempt())
+}
+
+func (p *machinePlanner) advance() {
+	switch p.m.GetState() {
+	case runstate.Pending, runstate.Waiting:
+		p.advanceIdle()
+	case runstate.Running:
+		p.advanceRunning()
+	case runstate.Settling:
+		p.advanceSettling()
+	}
+}
+
+// queue makes the machine wait for its start.
+func (p *machinePlanner) queue() {
+	reason := ""
+	if p.inTurns() {
+		reason = fmt.Sprintf("for its turn: see `provisionr rollout status %s`", p.record.GetSpec().GetPool())
+	}
+	p.set(runstate.Waiting, reason)
+}
+
+func (p *machinePlanner) advanceIdle() {
+	holder := p.works[p.m.GetId()].Run.GetMetadata().GetName()
+	switch status := p.record.GetStatus(); {
+	case gone(p.record):
+		p.end(runstate.Skipped, "the machine no longer exists")
+	case p.m.GetState() == runstate.Pending:
+	case p.stop != "" || p.halted:
+		p.set(runstate.Pending, "")
+	case p.paused() || p.added >= maxChange:
+	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
+		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
+	case p.inTurns() && holder != p.name():
+		p.setReason("for run " + holder + " to finish with the machine")
+	case !p.inTurns() || p.hasTurn():
+		p.start(0)
+	}
+}
+
+// start begins an attempt at the current step after a delay.
+func (p *machinePlanner) start(delay time.Duration) {
+	p.set(runstate.Running, "")
+	m := p.edit()
+	m.Deadline, m.BootId = p.after(delay+p.timeout()), p.record.GetStatus().GetAgent().GetBootId()
+	if m.Started == nil {
+		m.Started = p.after(0)
+	}
+	if s := p.current(); s.GetWait() == nil {
+		command := p.commandText()
+		p.started[command] = append(p.started[command], m.GetName())
+		p.added += len(command)
+	}
+}
+
+// succeed moves on from a step that succeeded.
+func (p *machinePlanner) succeed() {
+	m := p.edit()
+	m.Step, m.Attempt = m.GetStep()+1, 1
+	switch left := len(p.steps) - int(m.GetStep()); {
+	case left == 0 && !p.inTurns():
+		p.end(runstate.Succeeded, "")
+	case p.stop != "":
+		p.end(runstate.Failed, p.stop)
+	case left < 0:
+		p.end(runstate.Settling, "")
+		m.Deadline = p.after(settleTimeout)
+	case left > 0 && p.inTurns() && !p.hasTurn(): // A replacement does not inherit the turn.
+		p.queue()
+	default:
+		p.start(0)
+	}
+}
+
+// fail retries a step that failed if it has retries left, and otherwise fails the machine.
+func (p *machinePlanner) fail(reason string) {
+	failures := p.m.GetAttempt()
+	if failures > p.current().GetRetries() || p.stop != "" {
+		p.end(runstate.Failed, reason)
+		return
+	}
+	p.edit().Attempt++
+	p.start(min(time.Second<<min(failures-1, 10), maxBackoff))
+	p.setReason("retrying after " + reason)
+}
+
+func (p *machinePlanner) advanceRunning() {
+	s := p.current()
+	switch {
+	case p.stop == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()):
+	case s.GetWait() == nil && s.GetAction() == "":
+		p.advanceCommand()
+	case p.stop != "":
+		p.end(runstate.Failed, joinReasons(p.stop, p.m.GetReason()))
+	case s.GetAction() == "replace":
+		p.advanceReplace()
+	case s.GetAction() == "remove":
+		p.advanceRemove()
+	case gone(p.record):
+		p.end(runstate.Failed, "the machine was terminated")
+	case s.GetAction() == "reboot" || s.GetAction() == "reboot-if-needed":
+		p.advanceReboot()
+	case s.GetWait().GetFor() != nil:
+		p.until(p.due(p.attemptStart().Add(s.GetWait().GetFor().AsDuration())), "")
+	default: // The action converge is a wait for readiness: that makes the agent converge.
+		p.advanceWait(s.GetWait())
+	}
+}
+
+// until completes the current step if done is set. Otherwise it records what the step is waiting for, and enforces its timeout.
+func (p *machinePlanner) until(done bool, waitingFor string) {
+	switch {
+	case p.added >= maxChange:
+	case done:
+		p.succeed()
+	case p.due(p.m.GetDeadline().AsTime()):
+		p.fail(joinReasons(fmt.Sprintf("timed out after %s", p.timeout()), waitingFor))
+	default:
+		p.setReason(waitingFor)
+	}
+}
+
+func (p *machinePlanner) advanceWait(wait *provisionrv1.Wait) {
+	a, err := p.waitAction(wait, p.record)
+	if err != nil {
+		p.end(runstate.Failed, err.Error())
+		return
+	}
+	out := p.request(p.attemptID(), a)
+	p.until(out.done, out.problem)
+}
+
+// advanceReboot watches a reboot. The reconciler performs it, as it does a replacement: see [state.Snapshot.Works].
+func (p *machinePlanner) advanceReboot() {
+	status := p.record.GetStatus()
+	rebooted := status.GetAgent().GetBootId() != p.m.GetBootId()
+	if rebooted || status.GetReboot() != nil || state.NeedsReboot(p.current(), p.record) {
+		p.until(rebooted && status.GetReboot() == nil && p.ready(), "rebooting")
+		return
+	}
+	// The facts may predate the previous step. Only a fresh report shows that no reboot is needed.
+	p.advanceWait(nil)
+}
+
+func (p *machinePlanner) advanceReplace() {
+	successor := p.snapshot.MachineNamed(p.m.GetName())
+	if id := successor.GetMetadata().GetName(); id != p.m.GetId() && successor.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
+		p.edit().Id, p.record = id, successor
+		p.succeed()
+		return
+	}
+	p.until(false, "being replaced")
+}
+
+func (p *machinePlanner) advanceRemove() {
+	// A machine that merely died has not been removed: its pool would launch another.
+	spec := p.record.GetSpec()
+	if p.record != nil && state.Stays(p.snapshot.Pool(spec.GetPool()), spec.GetIndex()) {
+		if out := p.request(p.attemptID(), removeMachine(p.m.GetId())); out.done && out.problem != "" {
+			p.fail(out.problem)
+			return
+		}
+	} else if gone(p.record) {
+		p.end(runstate.Succeeded, "removed")
+		return
+	}
+	p.until(false, "being removed")
+}
+
+// advanceSettling waits for the reconciler to end the machine's turn, which it does once the machine and its pool are healthy.
+func (p *machinePlanner) advanceSettling() {
+	switch {
+	case p.ready() && !p.hasTurn():
+		p.end(runstate.Succeeded, "")
+	case gone(p.record):
+		p.end(runstate.Failed, "the machine was terminated")
+	case p.stop != "":
+		p.end(runstate.Failed, joinReasons(p.stop, p.m.GetReason()))
+	case p.due(p.m.GetDeadline().AsTime()):
+		p.end(runstate.Failed, joinReasons(fmt.Sprintf("not healthy after %s", settleTimeout), p.m.GetReason()))
+	case !p.ready():
+		p.setReason(p.record.GetStatus().GetReason())
+	default:
+		p.setReason(state.PoolHealth(p.snapshot, p.snapshot.Pool(p.record.GetSpec().GetPool())))
+	}
+}
+
+func (p *machinePlanner) advanceCommand() {
+	c, err := p.command()
+	if err != nil {
+		p.end(runstate.Failed, err.Error())
+		return
+	}
+	var out outcome
+	if p.stop != "" {
+		out = p.requestAbort(p.attemptID(), c)
+	} else {
+		out = p.request(p.attemptID(), c)
+	}
+	if !out.done || p.added >= maxChange {
+		return
+	}
+	p.keepResult(out)
+	switch {
+	case out.unknown:
+		p.end(runstate.Unknown, out.problem)
+	case out.problem != "":
+		p.fail(out.problem)
+	case out.exit != 0:
+		p.fail(joinReasons(fmt.Sprintf("exit %d", out.exit), text.LastLine(out.output)))
+	default:
+		p.succeed()
+	}
+}
+
+// keepResult records the result of a command, without its output and files if the run has no room for them.
+func (p *machinePlanner) keepResult(out outcome) {
+	result := &provisionrv1.CommandResult{
+		Command: p.commandText(), Exit: out.exit, Error: out.problem, Output: out.output, Files: out.files,
+		Started: timestamppb.New(p.attemptStart()), Ended: p.after(0),
+	}
+	if int(p.run.GetKept())+p.added+proto.Size(result) > maxKept {
+		dropped := fmt.Sprintf("dropped: a run keeps at most %d MiB", maxKept>>20)
+		result.Command, result.Output, result.Files = text.Clip(result.Command, maxReason), "["+dropped+"]", nil
+		for _, f := range out.files {
+			result.Files = append(result.Files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Error: dropped})
+		}
+	}
+	p.added += proto.Size(result)
+	p.edit().Results = []*provisionrv1.CommandResult{result}
+}
+
+// command renders the current step, which is a command or a script.
+func (p *machinePlanner) command() (command, error) {
+	s, r := p.current(), p.renderer(p.record)
+	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
+	for name, value := range p.run.GetParameters() {
+		env["PARAM_"+name] = value
+	}
+	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
+	if script := s.GetScript(); script != "" {
+		// The script is an argument: on standard input, the first program that reads would consume the rest of it.
+		task.Command = []string{"/bin/sh", "-ec", script}
+		for _, earlier := range p.run.GetSteps()[:p.step.GetStep()] {
+			if name := "OUTPUT_" + strings.ReplaceAll(earlier.GetName(), "-", "_"); strings.Contains(script, name) {
+				env[name] = strings.TrimSpace(earlier.GetOutput())
+			}
+		}
+	}
+	c := command{machine: p.m.GetId(), task: task, secrets: r.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
+	return c, r.err
+}
+
+// commandText is the current step as the audit log and the run's results show it.
+func (p *machinePlanner) commandText() string {
+	if action := p.current().GetAction(); action != "" {
+		return "action " + action
+	}
+	c, _ := p.command() // advanceCommand reports the error.
+	return text.Clip(shellQuote(c.task.GetCommand()), maxCommand)
+}

@@ -1,0 +1,95 @@
+package workflow
+
+import (
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/tmpl"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// maxOutput bounds the output of a step or a command, in bytes.
+const maxOutput = 16 << 10
+
+func clip(s string) string { return text.Clip(s, maxOutput) }
+
+// usesOutput matches templates that call the function output.
+var usesOutput = regexp.MustCompile(`\{\{([^}]*[\s(|])?output\b`)
+
+// renderer renders the templates of a run. A template that fails renders as "", and err keeps the first failure.
+type renderer struct {
+	run     *provisionrv1.WorkflowRun
+	machine tmpl.RunMachine
+	err     error
+}
+
+// renderer returns a renderer in which .Machine is m, which may be nil.
+func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
+	return &renderer{run: p.run, machine: tmpl.RunMachine{
+		Name: m.GetSpec().GetSlot(), FQDN: m.GetSpec().GetFqdn(), Address: m.GetStatus().GetAddress(), Pool: m.GetSpec().GetPool(),
+	}}
+}
+
+func (r *renderer) text(template string) string {
+	return r.render(template, func(s string) string { return s })
+}
+
+// url escapes parameters and outputs so that they are safe in both the path and the query.
+func (r *renderer) url(template string) string {
+	return r.render(template, func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") })
+}
+
+func (r *renderer) list(templates []string) []string {
+	var out []string
+	for _, t := range templates {
+		out = append(out, r.text(t))
+	}
+	return out
+}
+
+func (r *renderer) values(templates map[string]string) map[string]string {
+	out := make(map[string]string, len(templates))
+	for name, t := range templates {
+		out[name] = r.text(t)
+	}
+	return out
+}
+
+func (r *renderer) render(template string, escape func(string) string) string {
+	data := tmpl.Run{Params: map[string]string{}, Run: r.run.GetMetadata().GetName(), Workflow: r.run.GetWorkflow(), Machine: r.machine}
+	for name, value := range r.run.GetParameters() {
+		data.Params[name] = escape(value)
+	}
+	out, err := tmpl.Text(template, data, func(reference string) (string, error) {
+		value, err := r.output(reference)
+		return escape(value), err
+	})
+	if err != nil && r.err == nil {
+		r.err = errs.New(errs.Invalid, "cannot render %q: %w", text.Clip(template, 80), err)
+	}
+	return out
+}
+
+// output resolves STEP to the output of a finished step, and STEP.KEY to the value in its last line of the form KEY=VALUE.
+func (r *renderer) output(reference string) (string, error) {
+	name, key, keyed := strings.Cut(reference, ".")
+	i := slices.IndexFunc(r.run.GetSteps(), func(s *provisionrv1.StepRun) bool { return s.GetName() == name && s.GetEnded() != nil })
+	if i < 0 {
+		return "", fmt.Errorf("step %s has not run yet", name)
+	}
+	output := strings.TrimSpace(r.run.GetSteps()[i].GetOutput())
+	if !keyed {
+		return output, nil
+	}
+	for _, line := range slices.Backward(strings.Split(output, "\n")) {
+		if k, value, ok := strings.Cut(strings.TrimPrefix(line, rundeckDataPrefix), "="); ok && strings.TrimSpace(k) == key {
+			return strings.TrimSpace(value), nil
+		}
+	}
+	return "", fmt.Errorf("step %s printed no line %s=VALUE", name, key)
+}

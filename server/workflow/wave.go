@@ -1,0 +1,171 @@
+package workflow
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxNamed bounds the machines that a reason or an event lists by name.
+const maxNamed = 20
+
+// wavePlanner plans a step that works on machines.
+type wavePlanner struct {
+	*planner
+	work *provisionrv1.MachineWork
+	// steps are work's steps, or its undo steps.
+	steps []*provisionrv1.MachineStep
+	// halted means that failures or an unknown result keep further machines from starting.
+	halted bool
+	// started maps each command that this plan starts to the names of its machines.
+	started map[string][]string
+	// added counts the bytes of commands and results in this plan's change.
+	added int
+}
+
+func (w *wavePlanner) inTurns() bool { return state.InTurns(w.run, w.step) }
+
+// advanceMachines advances the machines of the current wave. Once all have finished, it ends the step or begins the next wave.
+func (p *planner) advanceMachines() {
+	w := &wavePlanner{planner: p, work: p.spec().GetMachines(), steps: state.MachineSteps(p.run, p.step), started: map[string][]string{}}
+	failed, unknown := inState(p.step, runstate.Failed), inState(p.step, runstate.Unknown)
+	w.halted = len(unknown) > 0 || len(failed) > int(w.work.GetMaxFailed())
+	for _, m := range p.step.GetMachines() {
+		w.machine(m).advance()
+	}
+	w.audit()
+
+	pending := inState(p.step, runstate.Pending)
+	switch {
+	case p.change != nil, len(inState(p.step, runstate.Waiting, runstate.Running, runstate.Settling)) > 0:
+	case len(unknown) > 0 && p.run.GetOutcome() == "":
+		p.loseStep(summarize(unknown))
+	case p.stop != "":
+		p.failStep(p.stop + w.progress())
+	case w.halted:
+		p.failStep(summarize(append(failed, unknown...)))
+	case len(pending) == 0:
+		p.editStep().Output = combinedOutput(inState(p.step, runstate.Succeeded))
+		p.endStep(runstate.Succeeded, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
+	case !p.paused():
+		w.beginWave(pending)
+	}
+}
+
+// beginWave queues the machines of the next wave, unless that has to wait for an approval or for their order.
+func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
+	// Skipped machines fill no wave: the canary must be a machine that did the work.
+	finished := len(inState(w.step, runstate.Succeeded, runstate.Failed))
+	// Machines that a person retries complete their own wave first.
+	wave := filter(pending, func(m *provisionrv1.MachineRun) bool { return m.GetStarted() != nil })
+	if len(wave) == 0 {
+		if finished > 0 && !w.canaryApproved() {
+			return
+		}
+		wave = w.withoutLast(pending)
+	}
+	if w.inTurns() {
+		size := change.UpTo(w.work.GetWaves(), finished+len(pending), finished) - finished
+		wave = wave[:min(size, len(wave))]
+	}
+	for _, m := range wave {
+		w.machine(m).queue()
+	}
+	if len(wave) > 0 {
+		w.editStep().Wave++
+	}
+}
+
+func (w *wavePlanner) canaryApproved() bool {
+	return w.work.GetApprove() == nil || w.step.GetUndoes() || w.approved(w.work.GetApprove(), approvalTimeout)
+}
+
+// withoutLast drops the machines that go last, unless only those remain. It returns nil until the machines have answered. They are
+// asked before every wave because leadership moves.
+func (w *wavePlanner) withoutLast(pending []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
+	if len(w.work.GetLast()) == 0 || len(pending) == 1 {
+		return pending
+	}
+	out := w.request(w.id("last", w.step.GetWave()), findLast{command: w.work.GetLast(), among: pending})
+	if !out.done {
+		return nil
+	}
+	if others := filter(pending, func(m *provisionrv1.MachineRun) bool { return !out.last[m.GetId()] }); len(others) > 0 {
+		return others
+	}
+	return pending
+}
+
+// audit records the commands that this plan starts, in the commit that precedes them.
+func (w *wavePlanner) audit() {
+	for _, command := range slices.Sorted(maps.Keys(w.started)) {
+		w.event(&provisionrv1.Event{Reason: "WorkflowCommand", Message: abridge(w.started[command]) + ": " + command, Caller: w.run.GetStarter()})
+	}
+}
+
+// progress describes how far a stopped step got.
+func (w *wavePlanner) progress() string {
+	s := fmt.Sprintf("; %d of %d machines finished", len(inState(w.step, runstate.Succeeded)), len(w.step.GetMachines()))
+	partial := filter(w.step.GetMachines(), func(m *provisionrv1.MachineRun) bool {
+		return m.GetStarted() != nil && m.GetState() != runstate.Succeeded
+	})
+	if len(partial) > 0 {
+		s += "; left half done: " + abridge(namesOf(partial))
+	}
+	return s
+}
+
+func filter(machines []*provisionrv1.MachineRun, keep func(*provisionrv1.MachineRun) bool) []*provisionrv1.MachineRun {
+	return slices.DeleteFunc(slices.Clone(machines), func(m *provisionrv1.MachineRun) bool { return !keep(m) })
+}
+
+func inState(step *provisionrv1.StepRun, states ...string) []*provisionrv1.MachineRun {
+	return filter(step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return slices.Contains(states, m.GetState()) })
+}
+
+func namesOf(machines []*provisionrv1.MachineRun) []string {
+	names := make([]string, len(machines))
+	for i, m := range machines {
+		names[i] = m.GetName()
+	}
+	return names
+}
+
+func abridge(names []string) string {
+	if len(names) > maxNamed {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
+	}
+	return strings.Join(names, ", ")
+}
+
+// summarize gives the reason of the first machine and the names of the others.
+func summarize(machines []*provisionrv1.MachineRun) string {
+	if len(machines) == 0 {
+		return ""
+	}
+	s := machines[0].GetName() + ": " + machines[0].GetReason()
+	if len(machines) > 1 {
+		s += "; see also " + abridge(namesOf(machines[1:]))
+	}
+	return s
+}
+
+// combinedOutput joins the distinct outputs of the machines' last commands.
+func combinedOutput(machines []*provisionrv1.MachineRun) string {
+	var outputs []string
+	seen := map[string]bool{"": true}
+	for _, m := range machines {
+		if n := len(m.GetResults()); n > 0 {
+			if output := strings.TrimSpace(m.GetResults()[n-1].GetOutput()); !seen[output] {
+				seen[output], outputs = true, append(outputs, output)
+			}
+		}
+	}
+	return clip(strings.Join(outputs, "\n"))
+}

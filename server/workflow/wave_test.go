@@ -1,0 +1,139 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestLeaderGoesLast(t *testing.T) {
+	inWorld(t, 3, func(w *world) {
+		w.launch(onWeb(`waves: ["1", "100%"], last: [is-leader], steps: [{run: [restart, "{{ .Machine.Name }}"]}]`))
+		w.reaches(runstate.Succeeded, "")
+		w.ran("web-2 restart web-2", "web-3 restart web-3", "web-1 restart web-1")
+		w.heldBudget()
+		w.contains(w.events("WorkflowCommand")[0], "web-2: restart web-2")
+	})
+}
+
+func TestFailureStopsTheRestOfItsWave(t *testing.T) {
+	inWorld(t, 3, func(w *world) {
+		w.fail("web-1 change")
+		w.launch(onWeb(`waves: ["100%"], steps: [{run: [change]}], undo: [{run: [undo]}]`))
+		w.reaches(runstate.Failed, "web-1: exit 3")
+		w.ran("web-1 change", "web-1 undo")
+	})
+}
+
+func TestFailuresAreCountedAcrossWaves(t *testing.T) {
+	inWorld(t, 4, func(w *world) {
+		w.fail("web-1 change", "web-3 change")
+		w.launch(onWeb(`waves: ["1"], maxFailed: 1, steps: [{run: [change]}]`))
+		w.reaches(runstate.Failed, "see also web-3")
+		w.ran("web-1 change", "web-2 change", "web-3 change")
+	})
+}
+
+func TestUnreachableMachineFails(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.Break(func(string) bool { return true })
+		time.Sleep(2 * time.Second)
+		w.launch(onWeb(`steps: [{run: [change], timeout: 5s}]`))
+		w.reaches(runstate.Failed, "web-1: unreachable")
+	})
+}
+
+func TestTwoRunsShareTheBudgetAndNeverAMachine(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.launch(onWeb(`waves: ["100%"], steps: [{run: [stop]}, {run: [start]}]`))
+		w.must(w.start("flow", nil))
+		w.reaches(runstate.Succeeded, "")
+		w.Until("the second run succeeds", func(s *state.Snapshot) bool { return s.Run("flow-2").GetState() == runstate.Succeeded })
+		w.heldBudget()
+	})
+}
+
+func TestRunAndRolloutShareTheBudget(t *testing.T) {
+	inWorld(t, 3, func(w *world) {
+		w.Check = func(*reconciletest.World) {
+			if away := w.Read().Away(w.Read().Pool("web"), ""); away > 1 {
+				t.Fatalf("%d machines are away", away)
+			}
+		}
+		w.launch(onWeb(`waves: ["100%"], last: [is-leader], steps: [{run: [sleep, 10s]}]`))
+		w.Pool("web", 3, oneAtATime, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/new"}} })
+		w.Until("both are done", func(*state.Snapshot) bool {
+			return w.run().GetState() == runstate.Succeeded && len(w.events("RolloutDone")) == 2
+		})
+		w.heldBudget()
+	})
+}
+
+func TestTurnCannotEndUnderACommand(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(onWeb(`waves: ["1"], steps: [{run: [sleep, 10s]}]`))
+		w.untilStarted("web-1 sleep 10s")
+		end := &raftlogv1.EndTurn{Id: w.id("web-1"), Since: w.Read().MachineNamed("web-1").GetStatus().GetTurn().GetSince()}
+		w.refused(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: end}}), "run flow-1")
+	})
+}
+
+func TestRunKeepsItsDefinitionAndMachines(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(`{name: grow, scale: {pool: web, size: "2"}}`, onWeb(`steps: [{run: [old]}]`))
+		w.install("flow", "steps: ["+onWeb(`steps: [{run: [new]}]`)+"]")
+		w.reaches(runstate.Succeeded, "")
+		w.ran("web-1 old")
+	})
+}
+
+func TestStepCanSelectWhatAnEarlierStepCreates(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(`{name: grow, scale: {pool: web, size: "2"}}`, `{name: seed, machines: {names: [web-2], steps: [{run: [seed]}]}}`)
+		w.reaches(runstate.Succeeded, "")
+		w.ran("web-2 seed")
+	})
+}
+
+func TestSelection(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"store"} })
+		w.Until("db is ready", w.PoolReady("db", 1))
+		for selector, want := range map[string]string{
+			"role: store":                           "on db-1 at once",
+			"pool: web, role: store":                "on no machine",
+			"labels: {tier: front}":                 "on no machine",
+			"pool: web, state: degraded":            "on no machine",
+			"pool: web, names: [web-2]":             "on web-2, web-1 at once",
+			`pool: web, state: ready, waves: ["1"]`: "in 2 waves: web-1 | web-2",
+		} {
+			w.install("flow", "steps: [{name: a, machines: {"+selector+", steps: [{run: [x]}]}}]")
+			start, err := Prepare(w.Read(), "flow", nil, admin("ann"))
+			w.must(err)
+			w.contains(Describe(start.GetRun())[0], want)
+		}
+	})
+}
+
+func TestStartIsRefused(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.install("flow", `parameters: [{name: pool, default: web}, {name: count, type: number, default: "1"}, {name: mode, choices: [a], default: a}],
+			steps: [{name: a, machines: {pool: "{{ .Params.pool }}", steps: [{run: [x]}]}}]`)
+		for want, parameters := range map[string]map[string]string{
+			`no parameter "pol"`:    {"pol": "web"},
+			`cannot find pool "db"`: {"pool": "db"},
+			`cannot find pool ""`:   {"pool": ""},
+			"is not a number":       {"count": "many"},
+			"is not one of a":       {"mode": "b"},
+			"longer than":           {"pool": strings.Repeat("x", maxParameter+1)},
+		} {
+			w.refused(w.start("flow", parameters), want)
+		}
+	})
+}
