@@ -1,11 +1,10 @@
-# Every assumption that a pool can make about its machines. `provisionr plan -f examples/assumptions.yaml` says what it comes to,
-# `provisionr verify all` proves it afterwards, each line a column of the matrix.
+# Every assumption that a pool can make about its machines. After applying it, `provisionr verify all` shows the proofs.
 #
-#   provisionr secret set db-password           # asks for the value: a manifest never holds one
+#   provisionr secret set db-password           # prompts for the value
 #   provisionr apply -f examples/assumptions.yaml --ssh-key ~/.ssh/id_ed25519.pub
 #
-# The machines are virtual ones, for containers share kernel, swap and disks with their host. Addresses and hashes of
-# example.com are there to be replaced.
+# It uses virtual machines, because containers share the host's kernel, swap and disks. Replace the example.com URLs and
+# their hashes before you apply it.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: kernels}
@@ -19,9 +18,9 @@ spec:
   provider: kernels
   managed: true
   cidr: 10.218.0.0/24
-  # What machines without a way to the internet need:
+  # For machines without internet access:
   # httpProxy: http://10.218.0.1:3142
-  # proxyEnvironment: true # for services and logins too, beside the package manager
+  # proxyEnvironment: true # also for services and logins, not only the package manager
   # noProxy: [localhost, .provisionr.internal, 10.218.0.0/24]
   # packageMirrors: {"http://deb.debian.org/debian": "http://mirror.example.com/debian"}
 ---
@@ -38,14 +37,14 @@ spec:
   size: 3
   provider: kernels
   network: kernels
-  roles: [worker] # others may say role:worker where they mean this pool
-  mode: enforce # audit reports what differs, and touches nothing
+  roles: [worker] # firewall rules can refer to this pool as role:worker
+  mode: enforce # audit would only report differences
 
-  # os: distribution, release, kernel. How the system itself is kept current.
+  # The operating system and how it is updated.
   os: {distribution: debian, release: "12"}
   osPolicy:
     unattendedUpgrades: security
-    reboot: coordinated # who needs a reboot gets one, within the pool's safety
+    reboot: coordinated # reboot when needed, within safety.maxUnavailable
     apparmor: enabled
 
   hardware:
@@ -65,11 +64,11 @@ spec:
       signedBySha256: "0000000000000000000000000000000000000000000000000000000000000000"
   packages:
     - name: nginx-light
-    - {name: tmux, hold: true} # upgrades leave it at the version that it has
-    - {name: tool, repository: tools} # from nowhere else
+    - {name: tmux, hold: true} # never upgraded
+    - {name: tool, repository: tools} # only from this repository
     - {name: telnet, absent: true}
 
-  # downloads: by hash, from the first address that answers.
+  # downloads: fetched from the first URL that works, and verified by hash.
   downloads:
     - path: /usr/local/bin/tool2
       urls: [https://downloads.example.com/tool2, https://mirror.example.com/tool2]
@@ -78,9 +77,9 @@ spec:
       urls: [https://downloads.example.com/kafka.tgz]
       sha256: "0000000000000000000000000000000000000000000000000000000000000000"
       extract: true
-      strip: 1 # without the archive's first directory
+      strip: 1 # drop the archive's top-level directory
 
-  # files: content, templates, secrets, directories, links, and what must not be there.
+  # files: content, templates, secrets, directories, links, and paths that must not exist.
   variables:
     port: "8080"
   files:
@@ -90,7 +89,7 @@ spec:
         {{- range .Pool.Members }}
         peer {{ .FQDN }}
         {{- end }}
-    - path: /etc/app/db.url # nobody but its owner reads a template with a secret in it
+    - path: /etc/app/db.url # contains a secret, so only its owner can read it
       owner: app
       template: |
         postgres://app:{{ secret "db-password" }}@db-1.provisionr.internal/app
@@ -100,7 +99,7 @@ spec:
     - {path: /etc/motd, content: "Managed by Provisionr.\n"}
     - {path: /etc/issue.net, absent: true}
 
-  # groups, users, ssh: keys are the only way in, beside certificates of the cluster (`provisionr ssh all-1`).
+  # groups, users, ssh: logins need a key or a certificate from the cluster (`provisionr ssh all-1`).
   groups:
     - {name: app, gid: 1200, system: true}
   users:
@@ -134,16 +133,16 @@ spec:
     - {name: pcspkr, absent: true}
   swap: {sizeMib: 256}
   filesystems:
-    - {path: /data, disk: 1} # made only where the disk is empty, and mounted by its UUID
+    - {path: /data, disk: 1} # formatted only if the disk is empty; mounted by UUID
 
-  # network: what the interface has beside what the provider gave it.
+  # network: interface settings in addition to the provider's.
   networking:
     mtu: 1400
     routes:
       - {to: 10.9.0.0/16, via: 10.218.0.1}
   vpn: {name: admins, gateway: true, relay: true}
 
-  # firewall: what no rule allows is dropped, which a peer tries.
+  # firewall: traffic that no rule allows is dropped, and a peer verifies that.
   firewall:
     sshFrom: [network, vpn]
     rules:
@@ -154,7 +153,7 @@ spec:
       - {name: web, ports: ["80", "443"], to: [any]}
       - {name: app, ports: ["8080"], to: [self]}
 
-  # services: of packages, or their own.
+  # services: units from packages, or your own.
   services:
     - name: nginx
       override: |
@@ -172,10 +171,10 @@ spec:
         WantedBy=multi-user.target
     - {name: apt-daily.timer, state: stopped, masked: true}
 
-  # names: all.provisionr.internal stands for the ready machines, and so do these.
+  # names: all.provisionr.internal and these aliases resolve to the ready machines.
   aliases: [everything]
 
-  # verify: a machine is ready when all of this is proven. The profile adds what Hadoop asks of names and clocks.
+  # verify: a machine is ready when all of this is proven. The profile adds Hadoop's requirements for names and clocks.
   verify:
     profiles: [hadoop]
-    # unprovable: [clock] # what may stay unproven, as where no time source can be asked
+    # unprovable: [clock] # may stay unproven, for example if no time source is reachable

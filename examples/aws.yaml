@@ -1,9 +1,9 @@
-# Web servers on Amazon EC2: spot instances where there are some, in two zones of the default VPC.
+# Web servers on Amazon EC2: spot instances when available, in two zones of the default VPC.
 #
-# The servers' credentials come from the AWS SDK's default chain (environment, shared files, instance profile); which
-# permissions they need is in docs/providers.md.
+# The servers' credentials come from the AWS SDK's default chain (environment, shared files, instance profile).
+# docs/providers.md lists the permissions they need.
 #
-#   provisionr plan -f examples/aws.yaml      # names image, type, price class, subnets and firewall changes
+#   provisionr plan -f examples/aws.yaml      # shows image, type, price class, subnets and firewall changes
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: frankfurt}
@@ -16,7 +16,7 @@ metadata: {name: frankfurt}
 spec:
   provider: frankfurt
   # id: vpc-0a1b2c3d           # default: the account's default VPC
-  # subnets: [subnet-0a1b2c3d] # default: all of it
+  # subnets: [subnet-0a1b2c3d] # default: one subnet per zone
 ---
 apiVersion: provisionr/v1
 kind: Pool

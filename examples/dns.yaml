@@ -1,4 +1,4 @@
-# Names beyond those of machines, a secondary server that keeps a copy, and signatures.
+# Extra DNS records, a secondary server and DNSSEC. See docs/dns.md.
 #
 #   tsig-keygen ns2.example.org | sed -n 's/.*secret "\(.*\)".*/\1/p' | provisionr secret set ns2 -
 #   provisionr apply -f examples/dns.yaml --ssh-key ~/.ssh/id_ed25519.pub
@@ -14,14 +14,14 @@ spec:
   records:
     - {name: gw, addresses: [192.0.2.1, "2001:db8::1"]}
     - {name: www, cname: portal} # relative to the domain: the ready machines of the pool below
-    - {name: docs, cname: docs.example.net.} # absolute: with a final dot
+    - {name: docs, cname: docs.example.net.} # the trailing dot makes it absolute
     - {name: _ldap._tcp, services: [{priority: 0, weight: 10, port: 389, target: gw}]}
     - {name: "@", text: ["v=spf1 -all"], caa: ['0 issue "ca.example.net"']} # the domain itself
   transfer:
     keys:
       - {name: ns2.example.org, algorithm: hmac-sha256, secret: ns2}
     secondaries:
-      - {address: 192.0.2.53} # is told of every change at once
+      - {address: 192.0.2.53} # gets a NOTIFY for every change
 ---
 apiVersion: provisionr/v1
 kind: Pool
@@ -37,7 +37,7 @@ spec:
   endpoints:
     - {service: http, port: 80} # _http._tcp.portal.lab.example.org
   records:
-    - {name: status.portal, text: ["owner=platform"]} # as long as the pool is
+    - {name: status.portal, text: ["owner=platform"]} # deleted with the pool
   users:
     - {name: admin, admin: true}
   firewall:

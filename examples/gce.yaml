@@ -1,6 +1,6 @@
 # Web servers on Google Compute Engine, in any zone of a region.
 #
-# The servers' credentials are the application default credentials; which permissions they need is in docs/providers.md.
+# The servers' credentials are the application default credentials. docs/providers.md lists the permissions they need.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: google}
@@ -11,7 +11,7 @@ apiVersion: provisionr/v1
 kind: Network
 metadata: {name: google}
 spec:
-  provider: google # its id is the network's name; default: default
+  provider: google # uses the network named "default" unless you set id
 ---
 apiVersion: provisionr/v1
 kind: Pool

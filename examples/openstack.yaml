@@ -1,4 +1,4 @@
-# Servers of an OpenStack cloud, each with a second volume and a floating address.
+# OpenStack instances, each with a second volume and a floating IP.
 #
 # The servers' credentials come from clouds.yaml (or the OS_ variables): an application credential is best.
 apiVersion: provisionr/v1

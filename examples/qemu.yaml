@@ -1,10 +1,10 @@
-# Virtual machines on the host of one server. It needs root, qemu-system-x86 and qemu-utils there, and nothing else:
-# without image the machines boot one that is built from the distribution's packages.
+# Virtual machines on the host of one server. It needs root, qemu-system-x86, qemu-utils, xorriso and e2fsprogs.
+# Unless you set image, the machines boot one built from the distribution's packages.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: vms}
 spec:
-  qemu: {} # owner: the server whose host it is; with one server that is clear
+  qemu: {} # with several servers, set owner to the one that hosts the machines
 ---
 apiVersion: provisionr/v1
 kind: Network
@@ -21,4 +21,4 @@ spec:
   hardware: {cpus: 1, memoryMib: 768, diskGib: 4}
   # image:
   #   url: https://cloud.debian.org/images/cloud/bookworm/latest/debian-12-genericcloud-amd64.qcow2
-  #   sha256: what `sha256sum` prints of it
+  #   sha256: the output of `sha256sum` for that file

@@ -1,4 +1,4 @@
-# Machines that exist already: bare metal, or another tool's.
+# Existing machines: bare metal, or instances created by another tool.
 #
 #   provisionr apply -f examples/static.yaml --no-wait
 #   provisionr machine adopt db-1 --address 192.0.2.11     # prints one line to run on that machine
@@ -21,5 +21,5 @@ spec:
   provider: metal
   network: rack
   os: {distribution: debian, release: "12"}
-  # Nothing is ever replaced by itself: a person has to bring another machine.
+  # Provisionr cannot launch a replacement, so it should not give up on a silent machine.
   safety: {repairDisabled: true}

@@ -1,4 +1,4 @@
-# The smallest useful pool: two web servers that say who they are.
+# The smallest useful pool: two web servers that each serve their own name.
 #
 #   provisionr apply -f examples/web.yaml
 #   curl http://web.provisionr.internal/      # from any machine of the cluster

@@ -2,7 +2,7 @@
 #
 #   provisionr apply -f examples/zookeeper.yaml --ssh-key ~/.ssh/id_ed25519.pub
 #
-# --ssh-key gives the key to every admin below that has none, so that the manifest holds no person's key.
+# --ssh-key gives the key to every admin below that has none, so the manifest needs no personal keys.
 apiVersion: provisionr/v1
 kind: Pool
 metadata:
@@ -13,7 +13,7 @@ spec:
   os: {distribution: debian, release: "12"}
 
   packages:
-    - name: zookeeperd # starts itself with a placeholder for its id: the agent holds it back until the files are there
+    - name: zookeeperd # would start with a placeholder ID, so the agent delays it until the files exist
     - name: netcat-openbsd
     - name: dnsutils
 
@@ -66,7 +66,7 @@ spec:
 
   aliases: [zookeeper]
 
-  # What healthy means: every server serves, and exactly one leads. It is asked before and after each machine that a change interrupts.
+  # Healthy means that every server answers and exactly one leads. This is checked before and after each machine's turn.
   checks:
     - name: serves
       command: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep Mode:"]
@@ -76,8 +76,8 @@ spec:
       expect: leader
       on: one
 
-  # The leader goes last, so that there is one election and no more. Members come and go one at a time, as those who vote must. One that
-  # goes gives up the lead: the others do not follow a leader that their files do not list.
+  # The leader restarts last, so there is only one election. Members are added and removed one at a time to keep the quorum. A departing
+  # leader steps down first, because the others will not follow a server that their configuration no longer lists.
   rollout:
     last: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
     membersAtOnce: 1
