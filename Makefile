@@ -15,8 +15,9 @@ export GOFLAGS ?= -trimpath
 export CGO_ENABLED := 0
 test-race test-all-race: CGO_ENABLED := 1
 
-# The checkers are faster when they collect garbage less often.
-lint: export GOGC ?= 300
+# Compiler, linker and checkers are faster when they collect garbage less often. The limit keeps the cloud SDKs from filling the host.
+build lint check: export GOGC ?= 300
+build lint check: export GOMEMLIMIT ?= 4GiB
 
 # Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
 check test-unit test-race: export RAPID_SEED ?= 1
@@ -101,7 +102,16 @@ PROVIDERS := ./server/provider/local ./server/provider/qemu/...
 test-machine: build ## Run the tests that boot real machines (root)
 	$(call tests,programs) -short -count=1 -tags machine -timeout 40m -p 2 $(PROGRAMS)
 	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
-	$(call tests,e2e) -short -count=1 -tags machine -timeout 60m -parallel 3 ./e2e
+	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
+
+# These two spend minutes waiting for watchdogs and for an emulated machine, so they start first and run beside all others.
+SLOW := '^Test(Lockout|Qemu)$$'
+
+.PHONY: e2e-slow e2e-rest
+e2e-slow:
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e
+e2e-rest:
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 3 -skip $(SLOW) ./e2e
 
 .PHONY: test-machine-long
 test-machine-long: build ## Run the tests that boot real machines at full depth (root, long)

@@ -13,8 +13,8 @@ import (
 )
 
 // TestDemo is what the README promises of `make demo` and `make demo-down`. In between, it changes the demo's ensemble.
+// It is not parallel: it compares times, which the changing load of other tests would distort.
 func TestDemo(t *testing.T) {
-	t.Parallel()
 	d := &dev{t: t, dir: t.TempDir()}
 	run := func(name string, args ...string) string {
 		t.Helper()

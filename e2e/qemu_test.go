@@ -37,7 +37,7 @@ spec:
   provider: vms
   network: vms
   os: {distribution: debian, release: "12"}
-  hardware: {cpus: 2, memoryMib: 512, diskGib: 8, disks: [{sizeGib: 1}]}
+  hardware: {cpus: 1, memoryMib: 512, diskGib: 8, disks: [{sizeGib: 1}]}
   files:
     - path: /etc/kept
       template: "{{ .Machine.FQDN }}\n"
@@ -48,13 +48,10 @@ spec:
   safety: {silentAfter: 600s, repairDisabled: true}
 ` + hostGlobal
 
-// TestQemu boots a virtual machine through the real binaries. Without KVM it is emulated, and takes minutes: it boots while others have
-// their turn.
+// TestQemu boots a virtual machine through the real binaries. Without KVM it is emulated, and takes minutes.
 func TestQemu(t *testing.T) {
-	d := startDev(t, "10.214.8.0/24", 18043)
-	d.pv("apply", "-f", d.manifest(vms), "--yes", "--no-wait")
 	t.Parallel()
-	d.virtual(t, vms)
+	startDev(t, "10.214.8.0/24", 18043).virtual(t, vms)
 }
 
 // virtual is the life of a virtual machine: cloud-init, agent, proven; then the server is killed and takes it up again; then the pool is
