@@ -57,12 +57,12 @@ func isVersion(s string) bool {
 }
 
 func isUser(s string) bool {
-	return within(s, 1, 32) && lowers(s, "_-") && s[0] != '-' && (s[0] < '0' || s[0] > '9')
+	return within(s, 1, 32) && lowers(s, "_-.") && s[0] != '-' && s[0] != '.' && (s[0] < '0' || s[0] > '9')
 }
 
 // isOwner reports whether s names an account or a group that may own files: packages bring some with capitals, as Debian-exim.
 func isOwner(s string) bool {
-	return within(s, 1, 32) && letters(s, "_-") && s[0] != '-' && (s[0] < '0' || s[0] > '9')
+	return within(s, 1, 32) && letters(s, "_-.") && s[0] != '-' && s[0] != '.' && (s[0] < '0' || s[0] > '9')
 }
 
 func isRepository(s string) bool { return lowers(s, "-_.") && enclosed(s, "") }

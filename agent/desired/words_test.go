@@ -15,7 +15,7 @@ func TestWords(t *testing.T) {
 		`^([a-z0-9_]([-a-z0-9_]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([-a-z0-9_]{0,61}[a-z0-9_])?$`: isHost,
 		`^[a-z0-9][a-z0-9+.-]{1,127}$`:                                                      isPackage,
 		`^([0-9][A-Za-z0-9.+:~-]*)?$`:                                                       isVersion,
-		`^[a-z_][a-z0-9_-]{0,31}$`:                                                          isUser,
+		`^[a-z_][a-z0-9_.-]{0,31}$`:                                                         isUser,
 		`^[a-z0-9]([-a-z0-9_.]*[a-z0-9])?$`:                                                 isRepository,
 		`^[A-Za-z0-9.:/*-]+$`:                                                               isNoProxy,
 		`^[a-z0-9@.-]+ [A-Za-z0-9+/]+=*$`:                                                   isKey,

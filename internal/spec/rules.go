@@ -70,7 +70,7 @@ func locate(message proto.Message, v *validate.Violation) (string, protoreflect.
 
 const (
 	labelPattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
-	namePattern  = "^[a-z_][a-z0-9_-]{0,31}$"
+	namePattern  = "^[a-z_][a-z0-9_.-]{0,31}$"
 )
 
 // explain words a violation for a person. The field's own words come first, then those of the rule.

@@ -138,7 +138,7 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		}
 		return fmt.Sprintf("%s is not a DNS label", show(value)), hint, true
 	case pattern == namePattern, f.Name() == "owner", f.Name() == "group":
-		return fmt.Sprintf("%s is not an account name", show(value)), "lower-case letters, digits, _ and -, beginning with a letter", true
+		return fmt.Sprintf("%s is not an account name", show(value)), "lower-case letters, digits, dots, _ and -, beginning with a letter", true
 	}
 	return "", "", false
 }

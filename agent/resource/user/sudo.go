@@ -19,9 +19,12 @@ const (
 	sudoersPrefix = "provisionr-"
 )
 
+// sudoersName is the name of an account's file. Sudo ignores files with a dot in their name, and no account name has a plus.
+func sudoersName(account string) string { return sudoersPrefix + strings.ReplaceAll(account, ".", "+") }
+
 // sudoers returns the file that gives an account its right to sudo without a password (sudoers(5)), or its absence.
 func sudoers(u *agentv1.User) (conffile.File, error) {
-	f := conffile.File{Path: sudoersDir + "/" + sudoersPrefix + u.Name, Mode: 0o440, Public: true, Absent: u.Absent || !u.Admin && len(u.Sudo) == 0}
+	f := conffile.File{Path: sudoersDir + "/" + sudoersName(u.Name), Mode: 0o440, Public: true, Absent: u.Absent || !u.Admin && len(u.Sudo) == 0}
 	if f.Absent {
 		return f, nil
 	}

@@ -50,7 +50,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 			}
 		}
 		list = append(list, a)
-		listed[sudoersPrefix+u.Name] = true
+		listed[sudoersName(u.Name)] = true
 	}
 	list = append(list, origins, strays.New(h, "user/strays", "rights to sudo of accounts", listed, strays.Place{Dir: sudoersDir, Pattern: sudoersPrefix + "*"}), given)
 	return append(list, origins.gone(h)...)
