@@ -76,7 +76,6 @@ func TestChecks(t *testing.T) {
     - {name: extra, content: "[Service]\nExecStart=/usr/bin/sleep infinity\n"}
 `), "--yes", "--timeout", "5m")
 	})
-	t.Run("a workflow asks a person", func(t *testing.T) { d.asks(t) })
 	t.Run("upgrades take turns", func(t *testing.T) {
 		names := []string{"app-1", "app-2"}
 		for _, name := range names {

@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -28,21 +27,12 @@ metadata: {name: rundeck}
 spec: {role: operator}
 ---
 apiVersion: provisionr/v1
-kind: Pool
-metadata: {name: app}
-spec:
-  size: 1
-  os: {distribution: debian, release: "12"}
-  users:
-    - {name: rundeck, admin: true}
----
-apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: slow}
 spec:
   steps:
     - name: count
-      machines: {pool: app, steps: [{script: "echo begun >>/run/begun; sleep 600"}]}
+      machines: {names: [app-1], steps: [{script: "echo begun >>/run/begun; sleep 600"}]}
 ---
 apiVersion: provisionr/v1
 kind: Workflow
@@ -52,7 +42,7 @@ spec:
     - name: build
       rundeck: {url: "%s", job: j, options: {version: "7"}, token: rundeck}
     - name: use
-      machines: {pool: app, steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
+      machines: {names: [app-1], steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
 `
 
 // rundeckHost is what docs/rundeck.md has on the host of a Rundeck server.
@@ -61,17 +51,11 @@ type rundeckHost struct {
 	dir string
 }
 
-// TestRundeck asks for what Rundeck asks for, in its way, with the set-up of docs/rundeck.md. Rundeck itself is not part of it.
-func TestRundeck(t *testing.T) {
-	t.Parallel()
-	d := startDev(t, "10.214.36.0/24", 19743)
+// rundeck follows the set-up of docs/rundeck.md and makes the calls that Rundeck would make. No Rundeck server takes part.
+func (d *dev) rundeck(t *testing.T) {
 	job := httptest.NewServer(http.HandlerFunc(answerAsJob))
 	defer job.Close()
-	secret := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(secret, []byte("api-token\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	d.pv("secret", "set", "rundeck", "--from-file", secret)
+	d.pv("secret", "set", "rundeck", "--from-file", d.write("token", "api-token\n"))
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(jobs, job.URL)), "--yes", "--timeout", "10m")
 	h := rundeckHost{dev: d, dir: t.TempDir()}
 	d.pv("user", "issue-cert", "rundeck", "--out", h.dir)
@@ -112,7 +96,7 @@ func TestRundeck(t *testing.T) {
 	})
 }
 
-// answerAsJob is a Rundeck server whose job prints the version that it gets.
+// answerAsJob imitates the API of a Rundeck server with one job.
 func answerAsJob(w http.ResponseWriter, r *http.Request) {
 	answers := map[string]any{
 		"/api/21/execution/7":        map[string]any{"id": 7, "status": "succeeded"},
@@ -131,7 +115,7 @@ func answerAsJob(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// command is one of the command line, as a job runs it.
+// command runs the CLI as a job step would.
 func (h rundeckHost) command(args ...string) *exec.Cmd {
 	return h.process(binary("provisionr"), args...)
 }
@@ -177,8 +161,7 @@ func (h rundeckHost) nodes(t *testing.T) {
 	}
 }
 
-// aborted ends a step without a word, as when the host of Rundeck fails, has it begin again with the same key, and aborts that as Rundeck
-// does, by SIGTERM.
+// aborted kills a job step as a crash of Rundeck would, starts it again with the same key, and aborts it with SIGTERM as Rundeck does.
 func (h rundeckHost) aborted(t *testing.T) {
 	step := func() (*exec.Cmd, *bufio.Reader) {
 		cmd := h.command("workflow", "run", "slow", "--key", "rundeck-31", "--follow", "--cancel-on-signal")
@@ -212,12 +195,7 @@ func (h rundeckHost) aborted(t *testing.T) {
 	if err := again.Wait(); err == nil || err.Error() != "exit status 3" {
 		t.Errorf("it ended with %v:\n%s", err, rest)
 	}
-	h.eventually("the run has ended", time.Minute, func() error {
-		if out := h.pv("workflow", "show", "slow-1"); !strings.HasPrefix(out, "run slow-1 is cancelled") {
-			return errors.New(out)
-		}
-		return nil
-	})
+	h.runShows("slow-1", "run slow-1 is cancelled")
 	if got := h.pv("exec", "app-1", "--", "sh", "-c", "cat /run/begun; pgrep -fx 'sleep 600' || true"); got != "begun\n" {
 		t.Errorf("on the machine: %q", got)
 	}

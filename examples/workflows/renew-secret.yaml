@@ -1,31 +1,41 @@
-# Renews a secret that services of two pools share. The old value stays valid until all who use it have the new one:
-#   1. `provisionr secret set NAME-next` has the new value; the servers' files have both, so that they take either.
-#   2. this workflow has the users take the new one, asks, and has the servers forget the old one.
+# Rotates a password or key without a moment in which a client is refused. Store the new value first, under a name that no pool uses
+# yet: `provisionr secret set NAME`. Each of the three programs gets it as $SECRET. If the run fails or is rejected before its last
+# step, the old value stays valid.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:
   name: renew-secret
 spec:
-  description: Have services use the next value of a secret, one after the other, and let go of the old one when all do
+  description: Rotate a secret, keeping the old value valid until every client has the new one
   parameters:
-    - {name: secret, description: "The secret; the next value is that of the secret NAME-next"}
-    - {name: servers, type: pool, description: The pool that checks it}
-    - {name: users, type: pool, description: The pool that uses it}
-    - {name: use, description: "The program on users that takes the next value into use, as /usr/local/sbin/use-next"}
-    - {name: forget, description: The program on servers that takes the old value away}
+    - {name: secret, description: The secret that holds the new value}
+    - {name: servers, type: pool, description: The pool that checks the secret}
+    - {name: clients, type: pool, description: The pool that presents it}
+    - {name: accept, description: The program that makes a server accept the new value as well}
+    - {name: use, description: The program that switches a client to the new value}
+    - {name: revoke, description: The program that makes a server accept only the new value}
   steps:
-    - name: use
-      machines:
-        pool: "{{ .Params.users }}"
-        waves: ["1", "25%"]
-        steps:
-          - run: ["{{ .Params.use }}"]
-    - name: ask
-      approve:
-        message: "All machines of {{ .Params.users }} use the next value of {{ .Params.secret }}. Forget the old one?"
-    - name: forget
+    - name: accept
       machines:
         pool: "{{ .Params.servers }}"
         waves: ["1", "25%"]
         steps:
-          - run: ["{{ .Params.forget }}"]
+          - run: ["{{ .Params.accept }}"]
+            secrets: {SECRET: "{{ .Params.secret }}"}
+    - name: use
+      machines:
+        pool: "{{ .Params.clients }}"
+        waves: ["1", "25%"]
+        steps:
+          - run: ["{{ .Params.use }}"]
+            secrets: {SECRET: "{{ .Params.secret }}"}
+    - name: confirm
+      approve:
+        message: "Pool {{ .Params.clients }} now uses {{ .Params.secret }}. Revoke the old value?"
+    - name: revoke
+      machines:
+        pool: "{{ .Params.servers }}"
+        waves: ["1", "25%"]
+        steps:
+          - run: ["{{ .Params.revoke }}"]
+            secrets: {SECRET: "{{ .Params.secret }}"}

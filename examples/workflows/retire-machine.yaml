@@ -1,26 +1,22 @@
-# Takes a machine out of its pool once its data has moved. `drain` is a command on the machine that begins the move and may be
-# repeated; `drained` succeeds when nothing is left.
+# Removes a machine once its data has moved, and shrinks its pool by one. If the data does not move in time, the machine stays.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:
   name: retire-machine
 spec:
-  description: Move the data of a machine away, then take the machine out of its pool
+  description: Move the data off a machine, then remove the machine from its pool
   parameters:
-    - {name: machine, type: machine, description: "The machine, as db-3"}
-    - {name: drain, description: "The program that begins to move its data, as /usr/local/sbin/drain"}
-    - {name: drained, description: The program that succeeds once nothing is left}
+    - {name: machine, type: machine, description: "The machine, for example db-3"}
+    - {name: drain, description: The program on the machine that starts moving its data}
+    - {name: drained, description: The program that succeeds once no data is left}
   steps:
-    - name: drain
+    - name: retire
       machines:
         names: ["{{ .Params.machine }}"]
         steps:
           - run: ["{{ .Params.drain }}"]
             timeout: 1h
-    - name: remove
-      machines:
-        names: ["{{ .Params.machine }}"]
-        steps:
-          - run: ["{{ .Params.drained }}"]
-            retries: 100
+          - wait:
+              check: {name: drained, command: ["{{ .Params.drained }}"]}
+            timeout: 22h
           - action: remove

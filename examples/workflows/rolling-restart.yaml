@@ -7,7 +7,7 @@ spec:
   description: Restart a service on one machine after the other, each proven before the next
   parameters:
     - {name: pool, type: pool, description: The pool whose machines restart it}
-    - {name: service, description: "The systemd unit, as nginx"}
+    - {name: service, description: "The systemd unit, for example nginx"}
   steps:
     - name: restart
       machines:

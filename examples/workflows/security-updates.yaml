@@ -1,4 +1,4 @@
-# Installs what the distribution has published, tries it on one machine, and asks before it goes on.
+# Installs all pending package updates, security fixes included, on one machine and, after approval, on the others.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:
@@ -13,12 +13,12 @@ spec:
         pool: "{{ .Params.pool }}"
         waves: ["1", "25%"]
         approve:
-          message: "The first machine of {{ .Params.pool }} is updated and proven. Update the others?"
+          message: "The first machine of {{ .Params.pool }} is updated and healthy. Update the others?"
         steps:
           - script: |
               export DEBIAN_FRONTEND=noninteractive
-              apt-get -q -o DPkg::Lock::Timeout=300 update
-              apt-get -q -y -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold upgrade
+              apt-get -q -o DPkg::Lock::Timeout=300 -o APT::Update::Error-Mode=any update
+              apt-get -q -y -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold --with-new-pkgs upgrade
             timeout: 30m
           - action: reboot-if-needed
           - wait: {ready: 10s}

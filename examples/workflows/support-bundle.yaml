@@ -1,10 +1,10 @@
-# Gathers what one needs to find a fault, from every machine of a pool at once. `provisionr workflow files RUN` saves it.
+# Collects diagnostics from every machine of a pool at once. `provisionr workflow files RUN` saves them.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:
   name: support-bundle
 spec:
-  description: Collect logs, units and addresses of every machine, without secrets
+  description: Collect logs, units and addresses of every machine
   parameters:
     - {name: pool, type: pool}
   steps:
@@ -14,6 +14,7 @@ spec:
         maxFailed: 10000
         steps:
           - script: |
+              umask 077
               dir=$(mktemp -d)
               trap 'rm -rf "$dir"' EXIT
               journalctl --no-pager -n 2000 > "$dir/journal" 2>&1 || true

@@ -12,10 +12,10 @@ import (
 //go:embed *.yaml
 var files embed.FS
 
-// Workflow is one of them.
+// Workflow describes a built-in workflow.
 type Workflow struct{ Name, Description string }
 
-// All returns them by name.
+// All returns the built-in workflows, sorted by name.
 func All() ([]Workflow, error) {
 	names, err := fs.Glob(files, "*.yaml")
 	if err != nil {
@@ -38,5 +38,5 @@ func All() ([]Workflow, error) {
 	return all, nil
 }
 
-// Read returns the manifest of one.
+// Read returns the manifest of a built-in workflow.
 func Read(name string) ([]byte, error) { return files.ReadFile(strings.ToLower(name) + ".yaml") }

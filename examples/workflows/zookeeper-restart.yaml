@@ -1,5 +1,5 @@
-# Restarts a ZooKeeper ensemble without an outage. The pool is like that of examples/zookeeper.yaml: mntr must be among the
-# commands that it answers.
+# Restarts a ZooKeeper ensemble without an outage. The servers must allow the commands srvr and mntr, as in
+# examples/zookeeper.yaml.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:
@@ -14,15 +14,15 @@ spec:
         pool: "{{ .Params.pool }}"
         check:
           name: all-followers-synced
-          # It holds on the leader alone, and only while all others follow it.
-          command: [sh, -c, "echo mntr | nc -q1 localhost 2181 | awk '/^zk_synced_followers\\t/{s=$2} /^zk_quorum_size\\t/{q=$2} END{exit !(q && s == q-1)}'"]
+          # Passes only on the leader, and only while all followers are in sync.
+          command: [sh, -c, "echo mntr | nc -w 2 localhost 2181 | awk '/^zk_synced_followers\\t/{s=$2} /^zk_quorum_size\\t/{q=$2} END{exit !(q && s == q-1)}'"]
           on: any
       timeout: 2m
     - name: restart
       machines:
         pool: "{{ .Params.pool }}"
         waves: ["1"]
-        last: [sh, -c, "echo srvr | nc -q1 localhost 2181 | grep -q 'Mode: leader'"]
+        last: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
         steps:
           - run: [systemctl, restart, zookeeper]
           - wait: *whole
