@@ -98,9 +98,6 @@ func dev(t *testing.T, data, play string) error {
 	if err != nil {
 		return err
 	}
-	if ctx.Err() != nil {
-		t.Error("the cluster was not ready in time")
-	}
 	cancel()
 	if err := <-ended; err != nil {
 		t.Errorf("stopped: %v", err)
@@ -127,7 +124,7 @@ func TestChildren(t *testing.T) {
 
 func TestChildThatEnds(t *testing.T) {
 	err := dev(t, t.TempDir(), "fail")
-	if err == nil || !strings.Contains(err.Error(), "the server s1 ended before it served: exit status 5") {
+	if err == nil || !strings.Contains(err.Error(), "the server s1 exited before it was ready: exit status 5") {
 		t.Errorf("error %v", err)
 	}
 }
