@@ -72,8 +72,10 @@ func (x *ProposeRequest) GetRequests() []*v1.Request {
 }
 
 type ProposeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Results       []*Result              `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Results []*Result              `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// The newest committed log entry, so that the caller can apply it without waiting for the leader's next Raft message.
+	Committed     *LogPosition `protobuf:"bytes,2,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +117,66 @@ func (x *ProposeResponse) GetResults() []*Result {
 	return nil
 }
 
+func (x *ProposeResponse) GetCommitted() *LogPosition {
+	if x != nil {
+		return x.Committed
+	}
+	return nil
+}
+
+// LogPosition identifies an entry of the Raft log.
+type LogPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogPosition) Reset() {
+	*x = LogPosition{}
+	mi := &file_member_v1_member_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogPosition) ProtoMessage() {}
+
+func (x *LogPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
+func (*LogPosition) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LogPosition) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LogPosition) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
 // Result of one request.
 type Result struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -129,7 +191,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_member_v1_member_proto_msgTypes[2]
+	mi := &file_member_v1_member_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -141,7 +203,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[2]
+	mi := &file_member_v1_member_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -154,7 +216,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{2}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Result) GetVersion() *v11.Version {
@@ -195,7 +257,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[3]
+	mi := &file_member_v1_member_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +269,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[3]
+	mi := &file_member_v1_member_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +282,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{3}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReadIndexRequest) GetVerify() bool {
@@ -231,15 +293,17 @@ func (x *ReadIndexRequest) GetVerify() bool {
 }
 
 type ReadIndexResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The newest committed log entry.
+	Committed     *LogPosition `protobuf:"bytes,2,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[4]
+	mi := &file_member_v1_member_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -251,7 +315,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[4]
+	mi := &file_member_v1_member_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -264,7 +328,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{4}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -272,6 +336,13 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *ReadIndexResponse) GetCommitted() *LogPosition {
+	if x != nil {
+		return x.Committed
+	}
+	return nil
 }
 
 type SessionsRequest struct {
@@ -284,7 +355,7 @@ type SessionsRequest struct {
 
 func (x *SessionsRequest) Reset() {
 	*x = SessionsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[5]
+	mi := &file_member_v1_member_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -296,7 +367,7 @@ func (x *SessionsRequest) String() string {
 func (*SessionsRequest) ProtoMessage() {}
 
 func (x *SessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[5]
+	mi := &file_member_v1_member_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -309,7 +380,7 @@ func (x *SessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsRequest.ProtoReflect.Descriptor instead.
 func (*SessionsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{5}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SessionsRequest) GetRevision() uint64 {
@@ -330,7 +401,7 @@ type SessionsResponse struct {
 
 func (x *SessionsResponse) Reset() {
 	*x = SessionsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[6]
+	mi := &file_member_v1_member_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -342,7 +413,7 @@ func (x *SessionsResponse) String() string {
 func (*SessionsResponse) ProtoMessage() {}
 
 func (x *SessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[6]
+	mi := &file_member_v1_member_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +426,7 @@ func (x *SessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsResponse.ProtoReflect.Descriptor instead.
 func (*SessionsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{6}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SessionsResponse) GetRevision() uint64 {
@@ -390,7 +461,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[7]
+	mi := &file_member_v1_member_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -402,7 +473,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[7]
+	mi := &file_member_v1_member_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -415,7 +486,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{7}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExecRequest) GetMachineId() string {
@@ -449,7 +520,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[8]
+	mi := &file_member_v1_member_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -461,7 +532,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[8]
+	mi := &file_member_v1_member_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -474,7 +545,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{8}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *VerifyRequest) GetMachineId() string {
@@ -499,7 +570,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[9]
+	mi := &file_member_v1_member_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +582,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[9]
+	mi := &file_member_v1_member_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +595,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{9}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{10}
 }
 
 type AskRequest struct {
@@ -538,7 +609,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[10]
+	mi := &file_member_v1_member_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +621,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[10]
+	mi := &file_member_v1_member_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +634,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{10}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AskRequest) GetMachineId() string {
@@ -595,7 +666,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[11]
+	mi := &file_member_v1_member_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +678,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[11]
+	mi := &file_member_v1_member_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +691,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{11}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{12}
 }
 
 type AddServerRequest struct {
@@ -633,7 +704,7 @@ type AddServerRequest struct {
 
 func (x *AddServerRequest) Reset() {
 	*x = AddServerRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[12]
+	mi := &file_member_v1_member_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +716,7 @@ func (x *AddServerRequest) String() string {
 func (*AddServerRequest) ProtoMessage() {}
 
 func (x *AddServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[12]
+	mi := &file_member_v1_member_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +729,7 @@ func (x *AddServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServerRequest.ProtoReflect.Descriptor instead.
 func (*AddServerRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{12}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AddServerRequest) GetName() string {
@@ -684,7 +755,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[13]
+	mi := &file_member_v1_member_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -696,7 +767,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[13]
+	mi := &file_member_v1_member_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -709,7 +780,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{13}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -727,7 +798,7 @@ type ChangeServersResponse struct {
 
 func (x *ChangeServersResponse) Reset() {
 	*x = ChangeServersResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[14]
+	mi := &file_member_v1_member_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +810,7 @@ func (x *ChangeServersResponse) String() string {
 func (*ChangeServersResponse) ProtoMessage() {}
 
 func (x *ChangeServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[14]
+	mi := &file_member_v1_member_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +823,7 @@ func (x *ChangeServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeServersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeServersResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{14}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{15}
 }
 
 type TransferLeadershipRequest struct {
@@ -765,7 +836,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[15]
+	mi := &file_member_v1_member_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +848,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[15]
+	mi := &file_member_v1_member_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +861,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{15}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -808,7 +879,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[16]
+	mi := &file_member_v1_member_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +891,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[16]
+	mi := &file_member_v1_member_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +904,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{16}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{17}
 }
 
 type ListRequest struct {
@@ -845,7 +916,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[17]
+	mi := &file_member_v1_member_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +928,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[17]
+	mi := &file_member_v1_member_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +941,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{17}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRequest) GetProvider() string {
@@ -895,7 +966,7 @@ type Instance struct {
 
 func (x *Instance) Reset() {
 	*x = Instance{}
-	mi := &file_member_v1_member_proto_msgTypes[18]
+	mi := &file_member_v1_member_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +978,7 @@ func (x *Instance) String() string {
 func (*Instance) ProtoMessage() {}
 
 func (x *Instance) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[18]
+	mi := &file_member_v1_member_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +991,7 @@ func (x *Instance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instance.ProtoReflect.Descriptor instead.
 func (*Instance) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{18}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Instance) GetProviderId() string {
@@ -975,7 +1046,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[19]
+	mi := &file_member_v1_member_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1058,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[19]
+	mi := &file_member_v1_member_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1071,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{19}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ResolveRequest) GetProvider() string {
@@ -1029,7 +1100,7 @@ type PruneRequest struct {
 
 func (x *PruneRequest) Reset() {
 	*x = PruneRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[20]
+	mi := &file_member_v1_member_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1112,7 @@ func (x *PruneRequest) String() string {
 func (*PruneRequest) ProtoMessage() {}
 
 func (x *PruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[20]
+	mi := &file_member_v1_member_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1125,7 @@ func (x *PruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneRequest.ProtoReflect.Descriptor instead.
 func (*PruneRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{20}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PruneRequest) GetProvider() string {
@@ -1086,7 +1157,7 @@ type PruneResponse struct {
 
 func (x *PruneResponse) Reset() {
 	*x = PruneResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1169,7 @@ func (x *PruneResponse) String() string {
 func (*PruneResponse) ProtoMessage() {}
 
 func (x *PruneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1182,7 @@ func (x *PruneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneResponse.ProtoReflect.Descriptor instead.
 func (*PruneResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
 }
 
 type LaunchRequest struct {
@@ -1126,7 +1197,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1209,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1222,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LaunchRequest) GetProvider() string {
@@ -1186,7 +1257,7 @@ type TerminateRequest struct {
 
 func (x *TerminateRequest) Reset() {
 	*x = TerminateRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1269,7 @@ func (x *TerminateRequest) String() string {
 func (*TerminateRequest) ProtoMessage() {}
 
 func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1282,7 @@ func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateRequest.ProtoReflect.Descriptor instead.
 func (*TerminateRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TerminateRequest) GetProvider() string {
@@ -1243,7 +1314,7 @@ type TerminateResponse struct {
 
 func (x *TerminateResponse) Reset() {
 	*x = TerminateResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1326,7 @@ func (x *TerminateResponse) String() string {
 func (*TerminateResponse) ProtoMessage() {}
 
 func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1339,7 @@ func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateResponse.ProtoReflect.Descriptor instead.
 func (*TerminateResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
 }
 
 type ConsoleRequest struct {
@@ -1282,7 +1353,7 @@ type ConsoleRequest struct {
 
 func (x *ConsoleRequest) Reset() {
 	*x = ConsoleRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1365,7 @@ func (x *ConsoleRequest) String() string {
 func (*ConsoleRequest) ProtoMessage() {}
 
 func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1378,7 @@ func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ConsoleRequest) GetProvider() string {
@@ -1340,7 +1411,7 @@ type ConsoleResponse struct {
 
 func (x *ConsoleResponse) Reset() {
 	*x = ConsoleResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1423,7 @@ func (x *ConsoleResponse) String() string {
 func (*ConsoleResponse) ProtoMessage() {}
 
 func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1436,7 @@ func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ConsoleResponse) GetConsole() string {
@@ -1385,7 +1456,7 @@ type EnsureNetworkRequest struct {
 
 func (x *EnsureNetworkRequest) Reset() {
 	*x = EnsureNetworkRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1468,7 @@ func (x *EnsureNetworkRequest) String() string {
 func (*EnsureNetworkRequest) ProtoMessage() {}
 
 func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1481,7 @@ func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureNetworkRequest.ProtoReflect.Descriptor instead.
 func (*EnsureNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EnsureNetworkRequest) GetProvider() string {
@@ -1442,7 +1513,7 @@ type FirewallRequest struct {
 
 func (x *FirewallRequest) Reset() {
 	*x = FirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1525,7 @@ func (x *FirewallRequest) String() string {
 func (*FirewallRequest) ProtoMessage() {}
 
 func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1538,7 @@ func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRequest.ProtoReflect.Descriptor instead.
 func (*FirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FirewallRequest) GetProvider() string {
@@ -1528,7 +1599,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1611,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1624,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FirewallRule) GetProtocol() string {
@@ -1599,7 +1670,7 @@ type EnsureFirewallResponse struct {
 
 func (x *EnsureFirewallResponse) Reset() {
 	*x = EnsureFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1682,7 @@ func (x *EnsureFirewallResponse) String() string {
 func (*EnsureFirewallResponse) ProtoMessage() {}
 
 func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1695,7 @@ func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureFirewallResponse.ProtoReflect.Descriptor instead.
 func (*EnsureFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
 }
 
 type PlanFirewallResponse struct {
@@ -1636,7 +1707,7 @@ type PlanFirewallResponse struct {
 
 func (x *PlanFirewallResponse) Reset() {
 	*x = PlanFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1719,7 @@ func (x *PlanFirewallResponse) String() string {
 func (*PlanFirewallResponse) ProtoMessage() {}
 
 func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1732,7 @@ func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanFirewallResponse.ProtoReflect.Descriptor instead.
 func (*PlanFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PlanFirewallResponse) GetLines() []string {
@@ -1680,7 +1751,7 @@ type FirewallsRequest struct {
 
 func (x *FirewallsRequest) Reset() {
 	*x = FirewallsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1763,7 @@ func (x *FirewallsRequest) String() string {
 func (*FirewallsRequest) ProtoMessage() {}
 
 func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1776,7 @@ func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsRequest.ProtoReflect.Descriptor instead.
 func (*FirewallsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FirewallsRequest) GetProvider() string {
@@ -1724,7 +1795,7 @@ type FirewallsResponse struct {
 
 func (x *FirewallsResponse) Reset() {
 	*x = FirewallsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1807,7 @@ func (x *FirewallsResponse) String() string {
 func (*FirewallsResponse) ProtoMessage() {}
 
 func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1820,7 @@ func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsResponse.ProtoReflect.Descriptor instead.
 func (*FirewallsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FirewallsResponse) GetPools() []string {
@@ -1769,7 +1840,7 @@ type DeleteFirewallRequest struct {
 
 func (x *DeleteFirewallRequest) Reset() {
 	*x = DeleteFirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1852,7 @@ func (x *DeleteFirewallRequest) String() string {
 func (*DeleteFirewallRequest) ProtoMessage() {}
 
 func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1865,7 @@ func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallRequest.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteFirewallRequest) GetProvider() string {
@@ -1819,7 +1890,7 @@ type DeleteFirewallResponse struct {
 
 func (x *DeleteFirewallResponse) Reset() {
 	*x = DeleteFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1902,7 @@ func (x *DeleteFirewallResponse) String() string {
 func (*DeleteFirewallResponse) ProtoMessage() {}
 
 func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1915,7 @@ func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallResponse.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
 }
 
 type KeptDisksRequest struct {
@@ -1858,7 +1929,7 @@ type KeptDisksRequest struct {
 
 func (x *KeptDisksRequest) Reset() {
 	*x = KeptDisksRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +1941,7 @@ func (x *KeptDisksRequest) String() string {
 func (*KeptDisksRequest) ProtoMessage() {}
 
 func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +1954,7 @@ func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksRequest.ProtoReflect.Descriptor instead.
 func (*KeptDisksRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *KeptDisksRequest) GetProvider() string {
@@ -1909,7 +1980,7 @@ type KeptDisksResponse struct {
 
 func (x *KeptDisksResponse) Reset() {
 	*x = KeptDisksResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +1992,7 @@ func (x *KeptDisksResponse) String() string {
 func (*KeptDisksResponse) ProtoMessage() {}
 
 func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2005,7 @@ func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksResponse.ProtoReflect.Descriptor instead.
 func (*KeptDisksResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *KeptDisksResponse) GetDisks() []*v11.KeptDisk {
@@ -1954,7 +2025,7 @@ type DeleteKeptDiskRequest struct {
 
 func (x *DeleteKeptDiskRequest) Reset() {
 	*x = DeleteKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2037,7 @@ func (x *DeleteKeptDiskRequest) String() string {
 func (*DeleteKeptDiskRequest) ProtoMessage() {}
 
 func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2050,7 @@ func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeleteKeptDiskRequest) GetProvider() string {
@@ -2004,7 +2075,7 @@ type DeleteKeptDiskResponse struct {
 
 func (x *DeleteKeptDiskResponse) Reset() {
 	*x = DeleteKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2016,7 +2087,7 @@ func (x *DeleteKeptDiskResponse) String() string {
 func (*DeleteKeptDiskResponse) ProtoMessage() {}
 
 func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2029,7 +2100,7 @@ func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
 }
 
 type JoinRequest struct {
@@ -2045,7 +2116,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2128,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2141,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JoinRequest) GetTokenId() string {
@@ -2113,7 +2184,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2196,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2209,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -2175,9 +2246,13 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x16member/v1/member.proto\x12\tmember.v1\x1a\x14agent/v1/agent.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1cprovisionr/v1/services.proto\x1a\x14raftlog/v1/log.proto\"A\n" +
 	"\x0eProposeRequest\x12/\n" +
-	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\">\n" +
+	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"t\n" +
 	"\x0fProposeResponse\x12+\n" +
-	"\aresults\x18\x01 \x03(\v2\x11.member.v1.ResultR\aresults\"\x9d\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x11.member.v1.ResultR\aresults\x124\n" +
+	"\tcommitted\x18\x02 \x01(\v2\x16.member.v1.LogPositionR\tcommitted\"7\n" +
+	"\vLogPosition\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"\x9d\x01\n" +
 	"\x06Result\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2186,9 +2261,10 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"error_hint\x18\x04 \x01(\tR\terrorHint\"*\n" +
 	"\x10ReadIndexRequest\x12\x16\n" +
-	"\x06verify\x18\x01 \x01(\bR\x06verify\")\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"_\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"-\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
+	"\tcommitted\x18\x02 \x01(\v2\x16.member.v1.LogPositionR\tcommitted\"-\n" +
 	"\x0fSessionsRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"h\n" +
 	"\x10SessionsResponse\x12\x1a\n" +
@@ -2349,141 +2425,144 @@ func file_member_v1_member_proto_rawDescGZIP() []byte {
 	return file_member_v1_member_proto_rawDescData
 }
 
-var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_member_v1_member_proto_goTypes = []any{
 	(*ProposeRequest)(nil),             // 0: member.v1.ProposeRequest
 	(*ProposeResponse)(nil),            // 1: member.v1.ProposeResponse
-	(*Result)(nil),                     // 2: member.v1.Result
-	(*ReadIndexRequest)(nil),           // 3: member.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 4: member.v1.ReadIndexResponse
-	(*SessionsRequest)(nil),            // 5: member.v1.SessionsRequest
-	(*SessionsResponse)(nil),           // 6: member.v1.SessionsResponse
-	(*ExecRequest)(nil),                // 7: member.v1.ExecRequest
-	(*VerifyRequest)(nil),              // 8: member.v1.VerifyRequest
-	(*VerifyResponse)(nil),             // 9: member.v1.VerifyResponse
-	(*AskRequest)(nil),                 // 10: member.v1.AskRequest
-	(*StatusRequest)(nil),              // 11: member.v1.StatusRequest
-	(*AddServerRequest)(nil),           // 12: member.v1.AddServerRequest
-	(*RemoveServerRequest)(nil),        // 13: member.v1.RemoveServerRequest
-	(*ChangeServersResponse)(nil),      // 14: member.v1.ChangeServersResponse
-	(*TransferLeadershipRequest)(nil),  // 15: member.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 16: member.v1.TransferLeadershipResponse
-	(*ListRequest)(nil),                // 17: member.v1.ListRequest
-	(*Instance)(nil),                   // 18: member.v1.Instance
-	(*ResolveRequest)(nil),             // 19: member.v1.ResolveRequest
-	(*PruneRequest)(nil),               // 20: member.v1.PruneRequest
-	(*PruneResponse)(nil),              // 21: member.v1.PruneResponse
-	(*LaunchRequest)(nil),              // 22: member.v1.LaunchRequest
-	(*TerminateRequest)(nil),           // 23: member.v1.TerminateRequest
-	(*TerminateResponse)(nil),          // 24: member.v1.TerminateResponse
-	(*ConsoleRequest)(nil),             // 25: member.v1.ConsoleRequest
-	(*ConsoleResponse)(nil),            // 26: member.v1.ConsoleResponse
-	(*EnsureNetworkRequest)(nil),       // 27: member.v1.EnsureNetworkRequest
-	(*FirewallRequest)(nil),            // 28: member.v1.FirewallRequest
-	(*FirewallRule)(nil),               // 29: member.v1.FirewallRule
-	(*EnsureFirewallResponse)(nil),     // 30: member.v1.EnsureFirewallResponse
-	(*PlanFirewallResponse)(nil),       // 31: member.v1.PlanFirewallResponse
-	(*FirewallsRequest)(nil),           // 32: member.v1.FirewallsRequest
-	(*FirewallsResponse)(nil),          // 33: member.v1.FirewallsResponse
-	(*DeleteFirewallRequest)(nil),      // 34: member.v1.DeleteFirewallRequest
-	(*DeleteFirewallResponse)(nil),     // 35: member.v1.DeleteFirewallResponse
-	(*KeptDisksRequest)(nil),           // 36: member.v1.KeptDisksRequest
-	(*KeptDisksResponse)(nil),          // 37: member.v1.KeptDisksResponse
-	(*DeleteKeptDiskRequest)(nil),      // 38: member.v1.DeleteKeptDiskRequest
-	(*DeleteKeptDiskResponse)(nil),     // 39: member.v1.DeleteKeptDiskResponse
-	(*JoinRequest)(nil),                // 40: member.v1.JoinRequest
-	(*JoinResponse)(nil),               // 41: member.v1.JoinResponse
-	(*v1.Request)(nil),                 // 42: raftlog.v1.Request
-	(*v11.Version)(nil),                // 43: provisionr.v1.Version
-	(*v11.ExecRequest)(nil),            // 44: provisionr.v1.ExecRequest
-	(*durationpb.Duration)(nil),        // 45: google.protobuf.Duration
-	(*v12.Ask)(nil),                    // 46: agent.v1.Ask
-	(*v11.Notice)(nil),                 // 47: provisionr.v1.Notice
-	(*v11.Wish)(nil),                   // 48: provisionr.v1.Wish
-	(*v11.LaunchRequest)(nil),          // 49: provisionr.v1.LaunchRequest
-	(*v11.Network)(nil),                // 50: provisionr.v1.Network
-	(*v11.KeptDisk)(nil),               // 51: provisionr.v1.KeptDisk
-	(*v11.Member)(nil),                 // 52: provisionr.v1.Member
-	(*v11.SnapshotChunk)(nil),          // 53: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 54: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 55: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 56: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 57: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 58: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 59: provisionr.v1.Offer
+	(*LogPosition)(nil),                // 2: member.v1.LogPosition
+	(*Result)(nil),                     // 3: member.v1.Result
+	(*ReadIndexRequest)(nil),           // 4: member.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 5: member.v1.ReadIndexResponse
+	(*SessionsRequest)(nil),            // 6: member.v1.SessionsRequest
+	(*SessionsResponse)(nil),           // 7: member.v1.SessionsResponse
+	(*ExecRequest)(nil),                // 8: member.v1.ExecRequest
+	(*VerifyRequest)(nil),              // 9: member.v1.VerifyRequest
+	(*VerifyResponse)(nil),             // 10: member.v1.VerifyResponse
+	(*AskRequest)(nil),                 // 11: member.v1.AskRequest
+	(*StatusRequest)(nil),              // 12: member.v1.StatusRequest
+	(*AddServerRequest)(nil),           // 13: member.v1.AddServerRequest
+	(*RemoveServerRequest)(nil),        // 14: member.v1.RemoveServerRequest
+	(*ChangeServersResponse)(nil),      // 15: member.v1.ChangeServersResponse
+	(*TransferLeadershipRequest)(nil),  // 16: member.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 17: member.v1.TransferLeadershipResponse
+	(*ListRequest)(nil),                // 18: member.v1.ListRequest
+	(*Instance)(nil),                   // 19: member.v1.Instance
+	(*ResolveRequest)(nil),             // 20: member.v1.ResolveRequest
+	(*PruneRequest)(nil),               // 21: member.v1.PruneRequest
+	(*PruneResponse)(nil),              // 22: member.v1.PruneResponse
+	(*LaunchRequest)(nil),              // 23: member.v1.LaunchRequest
+	(*TerminateRequest)(nil),           // 24: member.v1.TerminateRequest
+	(*TerminateResponse)(nil),          // 25: member.v1.TerminateResponse
+	(*ConsoleRequest)(nil),             // 26: member.v1.ConsoleRequest
+	(*ConsoleResponse)(nil),            // 27: member.v1.ConsoleResponse
+	(*EnsureNetworkRequest)(nil),       // 28: member.v1.EnsureNetworkRequest
+	(*FirewallRequest)(nil),            // 29: member.v1.FirewallRequest
+	(*FirewallRule)(nil),               // 30: member.v1.FirewallRule
+	(*EnsureFirewallResponse)(nil),     // 31: member.v1.EnsureFirewallResponse
+	(*PlanFirewallResponse)(nil),       // 32: member.v1.PlanFirewallResponse
+	(*FirewallsRequest)(nil),           // 33: member.v1.FirewallsRequest
+	(*FirewallsResponse)(nil),          // 34: member.v1.FirewallsResponse
+	(*DeleteFirewallRequest)(nil),      // 35: member.v1.DeleteFirewallRequest
+	(*DeleteFirewallResponse)(nil),     // 36: member.v1.DeleteFirewallResponse
+	(*KeptDisksRequest)(nil),           // 37: member.v1.KeptDisksRequest
+	(*KeptDisksResponse)(nil),          // 38: member.v1.KeptDisksResponse
+	(*DeleteKeptDiskRequest)(nil),      // 39: member.v1.DeleteKeptDiskRequest
+	(*DeleteKeptDiskResponse)(nil),     // 40: member.v1.DeleteKeptDiskResponse
+	(*JoinRequest)(nil),                // 41: member.v1.JoinRequest
+	(*JoinResponse)(nil),               // 42: member.v1.JoinResponse
+	(*v1.Request)(nil),                 // 43: raftlog.v1.Request
+	(*v11.Version)(nil),                // 44: provisionr.v1.Version
+	(*v11.ExecRequest)(nil),            // 45: provisionr.v1.ExecRequest
+	(*durationpb.Duration)(nil),        // 46: google.protobuf.Duration
+	(*v12.Ask)(nil),                    // 47: agent.v1.Ask
+	(*v11.Notice)(nil),                 // 48: provisionr.v1.Notice
+	(*v11.Wish)(nil),                   // 49: provisionr.v1.Wish
+	(*v11.LaunchRequest)(nil),          // 50: provisionr.v1.LaunchRequest
+	(*v11.Network)(nil),                // 51: provisionr.v1.Network
+	(*v11.KeptDisk)(nil),               // 52: provisionr.v1.KeptDisk
+	(*v11.Member)(nil),                 // 53: provisionr.v1.Member
+	(*v11.SnapshotChunk)(nil),          // 54: provisionr.v1.SnapshotChunk
+	(*v11.ExecResponse)(nil),           // 55: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 56: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 57: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 58: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 59: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 60: provisionr.v1.Offer
 }
 var file_member_v1_member_proto_depIdxs = []int32{
-	42, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
-	2,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
-	43, // 2: member.v1.Result.version:type_name -> provisionr.v1.Version
-	44, // 3: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
-	45, // 4: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
-	46, // 5: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
-	45, // 6: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
-	47, // 7: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
-	48, // 8: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
-	49, // 9: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
-	50, // 10: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
-	50, // 11: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
-	29, // 12: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
-	51, // 13: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
-	52, // 14: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
-	52, // 15: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
-	0,  // 16: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
-	3,  // 17: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
-	5,  // 18: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
-	7,  // 19: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
-	8,  // 20: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
-	10, // 21: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
-	11, // 22: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
-	12, // 23: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
-	13, // 24: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
-	15, // 25: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
-	53, // 26: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
-	17, // 27: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	22, // 28: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	23, // 29: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
-	25, // 30: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	27, // 31: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	19, // 32: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	20, // 33: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	28, // 34: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	28, // 35: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	32, // 36: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	34, // 37: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	36, // 38: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	38, // 39: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	40, // 40: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 41: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	4,  // 42: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	6,  // 43: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	54, // 44: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	9,  // 45: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	55, // 46: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	56, // 47: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	14, // 48: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	14, // 49: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	16, // 50: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	57, // 51: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	18, // 52: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	18, // 53: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	24, // 54: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	26, // 55: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	58, // 56: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	59, // 57: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	21, // 58: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	30, // 59: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	31, // 60: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	33, // 61: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	35, // 62: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	37, // 63: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	39, // 64: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	41, // 65: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	41, // [41:66] is the sub-list for method output_type
-	16, // [16:41] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	43, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
+	3,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
+	2,  // 2: member.v1.ProposeResponse.committed:type_name -> member.v1.LogPosition
+	44, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
+	2,  // 4: member.v1.ReadIndexResponse.committed:type_name -> member.v1.LogPosition
+	45, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
+	46, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
+	47, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
+	46, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
+	48, // 9: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
+	49, // 10: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
+	50, // 11: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
+	51, // 12: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
+	51, // 13: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
+	30, // 14: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
+	52, // 15: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
+	53, // 16: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
+	53, // 17: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
+	0,  // 18: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
+	4,  // 19: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
+	6,  // 20: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
+	8,  // 21: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
+	9,  // 22: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
+	11, // 23: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
+	12, // 24: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
+	13, // 25: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
+	14, // 26: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
+	16, // 27: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
+	54, // 28: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
+	18, // 29: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
+	23, // 30: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	24, // 31: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	26, // 32: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	28, // 33: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	20, // 34: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	21, // 35: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	29, // 36: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	29, // 37: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	33, // 38: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	35, // 39: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	37, // 40: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	39, // 41: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	41, // 42: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 43: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	5,  // 44: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	7,  // 45: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	55, // 46: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	10, // 47: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	56, // 48: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	57, // 49: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	15, // 50: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	15, // 51: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	17, // 52: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	58, // 53: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	19, // 54: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	19, // 55: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	25, // 56: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	27, // 57: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	59, // 58: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	60, // 59: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	22, // 60: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	31, // 61: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	32, // 62: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	34, // 63: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	36, // 64: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	38, // 65: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	40, // 66: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	42, // 67: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	43, // [43:68] is the sub-list for method output_type
+	18, // [18:43] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_member_v1_member_proto_init() }
@@ -2497,7 +2576,7 @@ func file_member_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_member_v1_member_proto_rawDesc), len(file_member_v1_member_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -351,6 +351,114 @@ func (x *Caller) GetRole() Role {
 	return Role_ROLE_UNSPECIFIED
 }
 
+// One entry of the audit trail: an API call that was refused or needs more than the role viewer.
+type AuditRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Time  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The server that answered the call.
+	Server string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
+	// Who called. Not set if the caller was not authenticated.
+	Caller *Caller `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
+	// What the caller presented: "certificate SERIAL" or "token NAME".
+	Credential string `protobuf:"bytes,4,opt,name=credential,proto3" json:"credential,omitempty"`
+	// The network address that the call came from.
+	Remote string `protobuf:"bytes,5,opt,name=remote,proto3" json:"remote,omitempty"`
+	// The full gRPC method name, or the URL path if authentication failed.
+	Method string `protobuf:"bytes,6,opt,name=method,proto3" json:"method,omitempty"`
+	// The objects, command line and issued credential of the call, or why authentication failed.
+	Target string `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
+	// The result: ok, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.
+	Outcome       string `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditRecord) Reset() {
+	*x = AuditRecord{}
+	mi := &file_provisionr_v1_access_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditRecord) ProtoMessage() {}
+
+func (x *AuditRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_access_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
+func (*AuditRecord) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AuditRecord) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *AuditRecord) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+func (x *AuditRecord) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetRemote() string {
+	if x != nil {
+		return x.Remote
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 var file_provisionr_v1_access_proto_extTypes = []protoimpl.ExtensionInfo{
 	{
 		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
@@ -396,7 +504,18 @@ const file_provisionr_v1_access_proto_rawDesc = "" +
 	"\x06Caller\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role*P\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role\"\x86\x02\n" +
+	"\vAuditRecord\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\tR\x06server\x12-\n" +
+	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x04 \x01(\tR\n" +
+	"credential\x12\x16\n" +
+	"\x06remote\x18\x05 \x01(\tR\x06remote\x12\x16\n" +
+	"\x06method\x18\x06 \x01(\tR\x06method\x12\x16\n" +
+	"\x06target\x18\a \x01(\tR\x06target\x12\x18\n" +
+	"\aoutcome\x18\b \x01(\tR\aoutcome*P\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_VIEWER\x10\x01\x12\x11\n" +
@@ -418,32 +537,35 @@ func file_provisionr_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_provisionr_v1_access_proto_goTypes = []any{
 	(Role)(0),                          // 0: provisionr.v1.Role
 	(*User)(nil),                       // 1: provisionr.v1.User
 	(*UserSpec)(nil),                   // 2: provisionr.v1.UserSpec
 	(*Token)(nil),                      // 3: provisionr.v1.Token
 	(*Caller)(nil),                     // 4: provisionr.v1.Caller
-	(*Metadata)(nil),                   // 5: provisionr.v1.Metadata
-	(*timestamppb.Timestamp)(nil),      // 6: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil), // 7: google.protobuf.MethodOptions
+	(*AuditRecord)(nil),                // 5: provisionr.v1.AuditRecord
+	(*Metadata)(nil),                   // 6: provisionr.v1.Metadata
+	(*timestamppb.Timestamp)(nil),      // 7: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil), // 8: google.protobuf.MethodOptions
 }
 var file_provisionr_v1_access_proto_depIdxs = []int32{
-	5, // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
-	2, // 1: provisionr.v1.User.spec:type_name -> provisionr.v1.UserSpec
-	0, // 2: provisionr.v1.UserSpec.role:type_name -> provisionr.v1.Role
-	5, // 3: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
-	0, // 4: provisionr.v1.Token.role:type_name -> provisionr.v1.Role
-	6, // 5: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
-	0, // 6: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
-	7, // 7: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
-	0, // 8: provisionr.v1.required_role:type_name -> provisionr.v1.Role
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	8, // [8:9] is the sub-list for extension type_name
-	7, // [7:8] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	6,  // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
+	2,  // 1: provisionr.v1.User.spec:type_name -> provisionr.v1.UserSpec
+	0,  // 2: provisionr.v1.UserSpec.role:type_name -> provisionr.v1.Role
+	6,  // 3: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
+	0,  // 4: provisionr.v1.Token.role:type_name -> provisionr.v1.Role
+	7,  // 5: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
+	0,  // 6: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
+	7,  // 7: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
+	4,  // 8: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
+	8,  // 9: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
+	0,  // 10: provisionr.v1.required_role:type_name -> provisionr.v1.Role
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	10, // [10:11] is the sub-list for extension type_name
+	9,  // [9:10] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_access_proto_init() }
@@ -458,7 +580,7 @@ func file_provisionr_v1_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_access_proto_rawDesc), len(file_provisionr_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

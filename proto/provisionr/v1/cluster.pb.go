@@ -156,8 +156,13 @@ type Member struct {
 	// Hex SHA-256 of the public key in the member's certificates; other members identify it by this. Empty until the member runs a
 	// version that reports it.
 	KeyFingerprint string `protobuf:"bytes,10,opt,name=key_fingerprint,json=keyFingerprint,proto3" json:"key_fingerprint,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the member replicates the log without ever voting or leading.
+	NonVoting bool `protobuf:"varint,11,opt,name=non_voting,json=nonVoting,proto3" json:"non_voting,omitempty"`
+	// The member's host name in the DNS zones, if it is not ns-NAME. Set by a restore when the snapshot uses that name for something
+	// else.
+	NameServer    string `protobuf:"bytes,12,opt,name=name_server,json=nameServer,proto3" json:"name_server,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -260,6 +265,20 @@ func (x *Member) GetKeyFingerprint() string {
 	return ""
 }
 
+func (x *Member) GetNonVoting() bool {
+	if x != nil {
+		return x.NonVoting
+	}
+	return false
+}
+
+func (x *Member) GetNameServer() string {
+	if x != nil {
+		return x.NameServer
+	}
+	return ""
+}
+
 // MemberStatus is a member's current state, as seen by the responding server.
 type MemberStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -275,8 +294,14 @@ type MemberStatus struct {
 	Fault string `protobuf:"bytes,8,opt,name=fault,proto3" json:"fault,omitempty"`
 	// When the member's certificate expires. It is renewed halfway through its lifetime.
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// When the member took its newest verified backup. Not set if it has none.
+	LastBackup *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`
+	// Why the member's latest backup attempt failed. Empty if it succeeded.
+	BackupError string `protobuf:"bytes,11,opt,name=backup_error,json=backupError,proto3" json:"backup_error,omitempty"`
+	// Why the member cannot write its audit trail. Empty if it can.
+	AuditError    string `protobuf:"bytes,12,opt,name=audit_error,json=auditError,proto3" json:"audit_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberStatus) Reset() {
@@ -372,6 +397,27 @@ func (x *MemberStatus) GetCertificateExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *MemberStatus) GetLastBackup() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastBackup
+	}
+	return nil
+}
+
+func (x *MemberStatus) GetBackupError() string {
+	if x != nil {
+		return x.BackupError
+	}
+	return ""
+}
+
+func (x *MemberStatus) GetAuditError() string {
+	if x != nil {
+		return x.AuditError
+	}
+	return ""
+}
+
 var File_provisionr_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_cluster_proto_rawDesc = "" +
@@ -388,7 +434,7 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"zone_index\x18\x06 \x01(\x04R\tzoneIndex\x124\n" +
 	"\acreated\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12!\n" +
 	"\fdefault_zone\x18\b \x01(\tR\vdefaultZone\x12\x1c\n" +
-	"\x06paused\x18\t \x01(\tB\x04\xb0\xed\x18\x05R\x06paused\"\xdf\x03\n" +
+	"\x06paused\x18\t \x01(\tB\x04\xb0\xed\x18\x05R\x06paused\"\xab\x04\n" +
 	"\x06Member\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -403,10 +449,14 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\tR\aversion\x12L\n" +
 	"\rnetwork_hosts\x18\t \x03(\v2'.provisionr.v1.Member.NetworkHostsEntryR\fnetworkHosts\x12'\n" +
 	"\x0fkey_fingerprint\x18\n" +
-	" \x01(\tR\x0ekeyFingerprint\x1a?\n" +
+	" \x01(\tR\x0ekeyFingerprint\x12#\n" +
+	"\n" +
+	"non_voting\x18\v \x01(\bB\x04\xb0\xed\x18\x05R\tnonVoting\x12%\n" +
+	"\vname_server\x18\f \x01(\tB\x04\xb0\xed\x18\x05R\n" +
+	"nameServer\x1a?\n" +
 	"\x11NetworkHostsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xca\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcb\x03\n" +
 	"\fMemberStatus\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\bR\x06leader\x12\x14\n" +
@@ -416,7 +466,13 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12\x1a\n" +
 	"\bsessions\x18\a \x01(\rR\bsessions\x12\x14\n" +
 	"\x05fault\x18\b \x01(\tR\x05fault\x12K\n" +
-	"\x13certificate_expires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpiresBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x13certificate_expires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpires\x12;\n" +
+	"\vlast_backup\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastBackup\x12!\n" +
+	"\fbackup_error\x18\v \x01(\tR\vbackupError\x12\x1f\n" +
+	"\vaudit_error\x18\f \x01(\tR\n" +
+	"auditErrorBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_cluster_proto_rawDescOnce sync.Once
@@ -445,11 +501,12 @@ var file_provisionr_v1_cluster_proto_depIdxs = []int32{
 	3, // 2: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
 	1, // 3: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
 	4, // 4: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4, // 5: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_cluster_proto_init() }

@@ -6386,6 +6386,203 @@ func (x *Removed) GetName() string {
 	return ""
 }
 
+type SetLogLevelRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of debug, info, warn and error.
+	Level         string `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLogLevelRequest) Reset() {
+	*x = SetLogLevelRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLogLevelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLogLevelRequest) ProtoMessage() {}
+
+func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
+func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *SetLogLevelRequest) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+type SetLogLevelResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The level before the change.
+	Previous      string `protobuf:"bytes,1,opt,name=previous,proto3" json:"previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLogLevelResponse) Reset() {
+	*x = SetLogLevelResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLogLevelResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLogLevelResponse) ProtoMessage() {}
+
+func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
+func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *SetLogLevelResponse) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+type ListAuditRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only records at or after this time.
+	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// Only calls by this user.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// The maximum number of records. Default: 100.
+	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAuditRecordsRequest) Reset() {
+	*x = ListAuditRecordsRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAuditRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAuditRecordsRequest) ProtoMessage() {}
+
+func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
+func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ListAuditRecordsRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ListAuditRecordsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type ListAuditRecordsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*AuditRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAuditRecordsResponse) Reset() {
+	*x = ListAuditRecordsResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAuditRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAuditRecordsResponse) ProtoMessage() {}
+
+func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
+func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
 type GetClusterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
@@ -6395,7 +6592,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6407,7 +6604,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6420,7 +6617,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -6448,7 +6645,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6460,7 +6657,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6473,7 +6670,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -6546,7 +6743,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6558,7 +6755,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6571,7 +6768,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -6626,7 +6823,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6638,7 +6835,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6651,7 +6848,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -6671,7 +6868,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6880,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6893,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -6718,7 +6915,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6730,7 +6927,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6743,7 +6940,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -6770,7 +6967,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6782,7 +6979,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6795,7 +6992,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -6813,7 +7010,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6825,7 +7022,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6838,7 +7035,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 type ListMembersResponse struct {
@@ -6850,7 +7047,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7059,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7072,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -6893,7 +7090,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6905,7 +7102,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6918,7 +7115,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 type CreateJoinTokenResponse struct {
@@ -6931,7 +7128,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6943,7 +7140,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6956,7 +7153,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -6985,7 +7182,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6997,7 +7194,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7010,7 +7207,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -7035,7 +7232,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7047,7 +7244,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7060,7 +7257,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 type SnapshotChunk struct {
@@ -7072,7 +7269,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7084,7 +7281,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7097,7 +7294,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -7117,7 +7314,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7326,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7339,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -7164,7 +7361,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7176,7 +7373,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7189,7 +7386,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -7218,7 +7415,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7230,7 +7427,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7243,7 +7440,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -7275,7 +7472,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7287,7 +7484,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7300,7 +7497,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -7314,7 +7511,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7326,7 +7523,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7339,7 +7536,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -7364,7 +7561,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7376,7 +7573,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7389,7 +7586,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 type ListUsersResponse struct {
@@ -7401,7 +7598,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7413,7 +7610,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7426,7 +7623,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -7445,7 +7642,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +7654,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +7667,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -7493,7 +7690,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7505,7 +7702,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7518,7 +7715,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -7552,7 +7749,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7564,7 +7761,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7577,7 +7774,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -7595,7 +7792,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7607,7 +7804,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7620,7 +7817,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 type ListTokensResponse struct {
@@ -7632,7 +7829,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7644,7 +7841,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7657,7 +7854,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -7683,7 +7880,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7695,7 +7892,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7708,7 +7905,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -7748,7 +7945,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +7957,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +7970,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -7794,7 +7991,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7806,7 +8003,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7819,7 +8016,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -8302,7 +8499,17 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x05delta\"1\n" +
 	"\aRemoved\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"Q\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"*\n" +
+	"\x12SetLogLevelRequest\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\tR\x05level\"1\n" +
+	"\x13SetLogLevelResponse\x12\x1a\n" +
+	"\bprevious\x18\x01 \x01(\tR\bprevious\"\x7f\n" +
+	"\x17ListAuditRecordsRequest\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1e\n" +
+	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x05limit\"P\n" +
+	"\x18ListAuditRecordsResponse\x124\n" +
+	"\arecords\x18\x01 \x03(\v2\x1a.provisionr.v1.AuditRecordR\arecords\"Q\n" +
 	"\x11GetClusterRequest\x12<\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\xc2\x02\n" +
 	"\x12GetClusterResponse\x120\n" +
@@ -8460,7 +8667,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/events\x12e\n" +
 	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\"\x1c\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012k\n" +
 	"\fWatchService\x12[\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xcc\a\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xd3\t\n" +
 	"\x0eClusterService\x12j\n" +
 	"\n" +
 	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
@@ -8470,7 +8677,9 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x12TransferLeadership\x12(.provisionr.v1.TransferLeadershipRequest\x1a).provisionr.v1.TransferLeadershipResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/cluster:transfer\x12\x8f\x01\n" +
 	"\x0fRotateAuthority\x12%.provisionr.v1.RotateAuthorityRequest\x1a&.provisionr.v1.RotateAuthorityResponse\"-\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/cluster/authorities:rotate\x12X\n" +
 	"\fSaveSnapshot\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12U\n" +
-	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x012\xbf\b\n" +
+	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
+	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x89\x01\n" +
+	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records2\xbf\b\n" +
 	"\rAccessService\x12e\n" +
 	"\tListUsers\x12\x1f.provisionr.v1.ListUsersRequest\x1a .provisionr.v1.ListUsersResponse\"\x15\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\v\x12\t/v1/users\x12j\n" +
 	"\n" +
@@ -8499,7 +8708,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_services_proto_rawDescData
 }
 
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(*PlanMachinesRequest)(nil),        // 0: provisionr.v1.PlanMachinesRequest
 	(*PlanMachinesResponse)(nil),       // 1: provisionr.v1.PlanMachinesResponse
@@ -8602,337 +8811,348 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*WatchRequest)(nil),               // 98: provisionr.v1.WatchRequest
 	(*WatchResponse)(nil),              // 99: provisionr.v1.WatchResponse
 	(*Removed)(nil),                    // 100: provisionr.v1.Removed
-	(*GetClusterRequest)(nil),          // 101: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 102: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 103: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 104: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 105: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 106: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 107: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 108: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 109: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 110: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 111: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 112: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 113: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 114: provisionr.v1.SnapshotChunk
-	(*RevokeCertificateRequest)(nil),   // 115: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 116: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 117: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 118: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 119: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 120: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 121: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 122: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 123: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 124: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 125: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 126: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 127: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 128: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 129: provisionr.v1.CreateTokenResponse
-	nil,                                // 130: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 131: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 132: google.protobuf.Duration
-	(*Version)(nil),                    // 133: provisionr.v1.Version
-	(Consistency)(0),                   // 134: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 135: provisionr.v1.Pool
-	(*Proof)(nil),                      // 136: provisionr.v1.Proof
-	(*Machine)(nil),                    // 137: provisionr.v1.Machine
-	(*timestamppb.Timestamp)(nil),      // 138: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 139: provisionr.v1.Caller
-	(Phase)(0),                         // 140: provisionr.v1.Phase
-	(*Zone)(nil),                       // 141: provisionr.v1.Zone
-	(*Network)(nil),                    // 142: provisionr.v1.Network
-	(*Provider)(nil),                   // 143: provisionr.v1.Provider
-	(*Vpn)(nil),                        // 144: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 145: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 146: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 147: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 148: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 149: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 150: provisionr.v1.Event
-	(*Cluster)(nil),                    // 151: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 152: provisionr.v1.MemberStatus
-	(*User)(nil),                       // 153: provisionr.v1.User
-	(*Token)(nil),                      // 154: provisionr.v1.Token
-	(Role)(0),                          // 155: provisionr.v1.Role
+	(*SetLogLevelRequest)(nil),         // 101: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 102: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 103: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 104: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 105: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 106: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 107: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 108: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 109: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 110: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 111: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 112: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 113: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 114: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 115: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 116: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 117: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 118: provisionr.v1.SnapshotChunk
+	(*RevokeCertificateRequest)(nil),   // 119: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 120: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 121: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 122: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 123: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 124: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 125: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 126: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 127: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 128: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 129: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 130: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 131: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 132: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 133: provisionr.v1.CreateTokenResponse
+	nil,                                // 134: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 135: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 136: google.protobuf.Duration
+	(*Version)(nil),                    // 137: provisionr.v1.Version
+	(Consistency)(0),                   // 138: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 139: provisionr.v1.Pool
+	(*Proof)(nil),                      // 140: provisionr.v1.Proof
+	(*Machine)(nil),                    // 141: provisionr.v1.Machine
+	(*timestamppb.Timestamp)(nil),      // 142: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 143: provisionr.v1.Caller
+	(Phase)(0),                         // 144: provisionr.v1.Phase
+	(*Zone)(nil),                       // 145: provisionr.v1.Zone
+	(*Network)(nil),                    // 146: provisionr.v1.Network
+	(*Provider)(nil),                   // 147: provisionr.v1.Provider
+	(*Vpn)(nil),                        // 148: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 149: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 150: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 151: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 152: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 153: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 154: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 155: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 156: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 157: provisionr.v1.MemberStatus
+	(*User)(nil),                       // 158: provisionr.v1.User
+	(*Token)(nil),                      // 159: provisionr.v1.Token
+	(Role)(0),                          // 160: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	131, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	132, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	135, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	136, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	2,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	133, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	137, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	3,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	131, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	135, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	133, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	137, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
 	7,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	131, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	135, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 10: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	133, // 11: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	134, // 12: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 11: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	138, // 12: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	12,  // 13: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	133, // 14: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	134, // 15: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	132, // 16: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	135, // 17: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	133, // 18: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	134, // 19: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	132, // 20: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	133, // 21: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	134, // 22: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	132, // 23: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	136, // 24: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	137, // 25: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	133, // 26: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	134, // 27: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 14: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	138, // 15: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	136, // 16: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	139, // 17: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	137, // 18: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	138, // 19: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	136, // 20: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	137, // 21: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	138, // 22: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	136, // 23: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	140, // 24: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	141, // 25: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	137, // 26: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	138, // 27: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	25,  // 28: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	133, // 29: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	134, // 30: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	138, // 31: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	139, // 32: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	137, // 29: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	138, // 30: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	142, // 31: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	143, // 32: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	26,  // 33: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	27,  // 34: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	133, // 35: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	138, // 36: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	138, // 37: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	138, // 38: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	133, // 39: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	137, // 35: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	142, // 36: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	142, // 37: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	142, // 38: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	137, // 39: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
 	6,   // 40: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	133, // 41: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	134, // 42: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 41: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	138, // 42: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	36,  // 43: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	133, // 44: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	138, // 45: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	139, // 46: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	134, // 47: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 44: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	142, // 45: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	143, // 46: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	138, // 47: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	7,   // 48: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	133, // 49: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	132, // 50: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	133, // 51: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	137, // 52: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	134, // 53: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	132, // 54: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	137, // 55: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	133, // 56: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	134, // 57: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	132, // 58: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	134, // 59: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 49: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	136, // 50: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	137, // 51: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	141, // 52: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	138, // 53: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	136, // 54: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	141, // 55: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	137, // 56: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	138, // 57: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	136, // 58: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	138, // 59: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
 	57,  // 60: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	133, // 61: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	138, // 62: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	137, // 61: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	142, // 62: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
 	64,  // 63: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	133, // 64: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	133, // 65: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	140, // 66: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	134, // 67: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	141, // 68: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	133, // 69: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	142, // 70: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	133, // 71: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	143, // 72: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	133, // 73: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	134, // 74: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 64: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	137, // 65: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	144, // 66: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	138, // 67: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	145, // 68: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	137, // 69: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	146, // 70: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	137, // 71: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	147, // 72: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	137, // 73: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	138, // 74: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
 	72,  // 75: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	133, // 76: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	144, // 77: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	133, // 78: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	134, // 79: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	145, // 80: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	133, // 81: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	134, // 82: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 76: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	148, // 77: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	137, // 78: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	138, // 79: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	149, // 80: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	137, // 81: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	138, // 82: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
 	80,  // 83: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	133, // 84: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	146, // 85: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	134, // 86: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	137, // 84: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	150, // 85: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	138, // 86: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
 	85,  // 87: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	133, // 88: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	147, // 89: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	138, // 90: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	130, // 91: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	148, // 92: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	134, // 93: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	148, // 94: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	133, // 95: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	132, // 96: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	134, // 97: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	149, // 98: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	150, // 99: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	133, // 100: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	131, // 101: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	137, // 88: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	151, // 89: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	142, // 90: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	134, // 91: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	152, // 92: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	138, // 93: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	152, // 94: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	137, // 95: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	136, // 96: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	138, // 97: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 98: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	154, // 99: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	137, // 100: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	135, // 101: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
 	100, // 102: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	133, // 103: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	134, // 104: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	151, // 105: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	133, // 106: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	139, // 107: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	103, // 108: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	138, // 109: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	138, // 110: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	132, // 111: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	138, // 112: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	152, // 113: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	138, // 114: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	132, // 115: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	138, // 116: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	153, // 117: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	132, // 118: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	154, // 119: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	155, // 120: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	132, // 121: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	154, // 122: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	4,   // 123: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 124: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	0,   // 125: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	13,  // 126: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	15,  // 127: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	16,  // 128: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	17,  // 129: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	19,  // 130: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	20,  // 131: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 132: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	22,  // 133: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	24,  // 134: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	28,  // 135: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	29,  // 136: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	30,  // 137: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	32,  // 138: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	34,  // 139: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	37,  // 140: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	47,  // 141: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	49,  // 142: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	50,  // 143: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	51,  // 144: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	45,  // 145: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	39,  // 146: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	41,  // 147: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	42,  // 148: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	43,  // 149: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	53,  // 150: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	65,  // 151: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	65,  // 152: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	65,  // 153: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	69,  // 154: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	60,  // 155: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	62,  // 156: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	70,  // 157: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	55,  // 158: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	58,  // 159: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	59,  // 160: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	65,  // 161: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	74,  // 162: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	76,  // 163: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	69,  // 164: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	78,  // 165: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	81,  // 166: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	82,  // 167: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	83,  // 168: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	86,  // 169: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	87,  // 170: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	89,  // 171: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	91,  // 172: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	92,  // 173: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	94,  // 174: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	95,  // 175: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	96,  // 176: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	96,  // 177: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	98,  // 178: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	101, // 179: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	108, // 180: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	110, // 181: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	112, // 182: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	104, // 183: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	106, // 184: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	113, // 185: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	114, // 186: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	120, // 187: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	122, // 188: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	123, // 189: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	115, // 190: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	116, // 191: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	118, // 192: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	125, // 193: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	127, // 194: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	128, // 195: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	5,   // 196: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 197: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	1,   // 198: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	14,  // 199: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	135, // 200: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	18,  // 201: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	18,  // 202: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 203: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	21,  // 204: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 205: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	23,  // 206: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	25,  // 207: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	31,  // 208: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	31,  // 209: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	31,  // 210: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	33,  // 211: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	35,  // 212: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	38,  // 213: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	48,  // 214: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	137, // 215: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	18,  // 216: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	52,  // 217: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	46,  // 218: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	40,  // 219: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	18,  // 220: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	31,  // 221: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	44,  // 222: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	54,  // 223: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	66,  // 224: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	67,  // 225: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	68,  // 226: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	18,  // 227: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	61,  // 228: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	63,  // 229: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	71,  // 230: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	56,  // 231: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	18,  // 232: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	18,  // 233: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	73,  // 234: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	75,  // 235: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	77,  // 236: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	18,  // 237: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	79,  // 238: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	18,  // 239: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	18,  // 240: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	84,  // 241: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	18,  // 242: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	88,  // 243: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	90,  // 244: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	148, // 245: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	93,  // 246: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	148, // 247: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	148, // 248: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	97,  // 249: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	150, // 250: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	99,  // 251: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	102, // 252: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	109, // 253: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	111, // 254: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	18,  // 255: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	105, // 256: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	107, // 257: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	114, // 258: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	18,  // 259: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	121, // 260: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	18,  // 261: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	124, // 262: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	18,  // 263: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	117, // 264: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	119, // 265: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	126, // 266: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	129, // 267: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	18,  // 268: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	196, // [196:269] is the sub-list for method output_type
-	123, // [123:196] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	137, // 103: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	142, // 104: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	155, // 105: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	138, // 106: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 107: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	137, // 108: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	143, // 109: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	107, // 110: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	142, // 111: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	142, // 112: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	136, // 113: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	142, // 114: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	157, // 115: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	142, // 116: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	136, // 117: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	142, // 118: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	158, // 119: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	136, // 120: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	159, // 121: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	160, // 122: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	136, // 123: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	159, // 124: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	4,   // 125: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 126: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	0,   // 127: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	13,  // 128: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	15,  // 129: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	16,  // 130: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	17,  // 131: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	19,  // 132: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	20,  // 133: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 134: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	22,  // 135: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	24,  // 136: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	28,  // 137: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	29,  // 138: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	30,  // 139: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	32,  // 140: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	34,  // 141: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	37,  // 142: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	47,  // 143: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	49,  // 144: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	50,  // 145: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	51,  // 146: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	45,  // 147: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	39,  // 148: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	41,  // 149: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	42,  // 150: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	43,  // 151: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	53,  // 152: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	65,  // 153: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	65,  // 154: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	65,  // 155: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	69,  // 156: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	60,  // 157: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	62,  // 158: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	70,  // 159: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	55,  // 160: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	58,  // 161: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	59,  // 162: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	65,  // 163: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	74,  // 164: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	76,  // 165: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	69,  // 166: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	78,  // 167: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	81,  // 168: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	82,  // 169: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	83,  // 170: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	86,  // 171: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	87,  // 172: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	89,  // 173: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	91,  // 174: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	92,  // 175: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	94,  // 176: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	95,  // 177: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	96,  // 178: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	96,  // 179: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	98,  // 180: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	105, // 181: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	112, // 182: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	114, // 183: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	116, // 184: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	108, // 185: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	110, // 186: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	117, // 187: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	118, // 188: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	101, // 189: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	103, // 190: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	124, // 191: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	126, // 192: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	127, // 193: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	119, // 194: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	120, // 195: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	122, // 196: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	129, // 197: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	131, // 198: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	132, // 199: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	5,   // 200: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 201: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	1,   // 202: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	14,  // 203: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	139, // 204: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	18,  // 205: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	18,  // 206: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 207: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	21,  // 208: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 209: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	23,  // 210: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	25,  // 211: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	31,  // 212: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	31,  // 213: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	31,  // 214: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	33,  // 215: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	35,  // 216: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	38,  // 217: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	48,  // 218: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	141, // 219: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	18,  // 220: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	52,  // 221: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	46,  // 222: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	40,  // 223: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	18,  // 224: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	31,  // 225: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	44,  // 226: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	54,  // 227: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	66,  // 228: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	67,  // 229: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	68,  // 230: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	18,  // 231: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	61,  // 232: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	63,  // 233: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	71,  // 234: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	56,  // 235: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	18,  // 236: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	18,  // 237: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	73,  // 238: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	75,  // 239: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	77,  // 240: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	18,  // 241: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	79,  // 242: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	18,  // 243: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	18,  // 244: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	84,  // 245: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	18,  // 246: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	88,  // 247: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	90,  // 248: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	152, // 249: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	93,  // 250: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	152, // 251: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	152, // 252: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	97,  // 253: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	154, // 254: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	99,  // 255: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	106, // 256: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	113, // 257: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	115, // 258: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	18,  // 259: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	109, // 260: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	111, // 261: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	118, // 262: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	18,  // 263: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	102, // 264: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	104, // 265: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	125, // 266: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	18,  // 267: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	128, // 268: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	18,  // 269: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	121, // 270: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	123, // 271: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	130, // 272: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	133, // 273: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	18,  // 274: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	200, // [200:275] is the sub-list for method output_type
+	125, // [125:200] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -8968,7 +9188,7 @@ func file_provisionr_v1_services_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   131,
+			NumMessages:   135,
 			NumExtensions: 0,
 			NumServices:   12,
 		},
