@@ -1,0 +1,167 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"filippo.io/age"
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+var source = Source{Cluster: "c", Server: "s1", Files: func() (map[string][]byte, error) {
+	return map[string][]byte{"state": []byte("content")}, nil
+}}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// hourly returns a scheduler that keeps two backups, and the key that decrypts them.
+func hourly(destination string) (s *Scheduler, key string) {
+	id := must(age.GenerateX25519Identity())
+	c := Config{Destination: destination, Recipients: []string{id.Recipient().String()}, Interval: time.Hour, Keep: 2}
+	return must(New(c, slog.New(slog.DiscardHandler))), id.String()
+}
+
+// runFor runs the scheduler in virtual time, which starts at midnight, and returns the times of the stored backups.
+func runFor(t *testing.T, s *Scheduler, d time.Duration) string {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	defer cancel()
+	if err := s.Run(ctx, source); err != nil {
+		t.Fatal(err)
+	}
+	var times []string
+	for _, b := range must(s.list(t.Context(), source)) {
+		times = append(times, b.taken.Format("15:04"))
+	}
+	return strings.Join(times, " ")
+}
+
+func TestScheduleSurvivesRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		for _, want := range []string{"00:00", "00:00 01:00", "01:00 02:00"} {
+			s, _ := hourly(dir)
+			if got := runFor(t, s, 50*time.Minute); got != want {
+				t.Errorf("backups at %s, want %s", got, want)
+			}
+		}
+	})
+}
+
+// truncating is a store that silently loses the last byte of each file.
+type truncating struct{ store }
+
+func (s truncating) put(ctx context.Context, name string, data []byte) error {
+	return s.store.put(ctx, name, data[:len(data)-1])
+}
+
+func TestDamagedBackupsDisplaceNoGoodOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := hourly(t.TempDir())
+		before := runFor(t, s, 90*time.Minute)
+		s.store = truncating{s.store}
+		if got := runFor(t, s, 33*time.Minute); got != before {
+			t.Errorf("backups at %s, want %s", got, before)
+		}
+		if status := s.Status(); !errors.Is(status.Err, errChecksum) || status.Last.Hour() != 1 {
+			t.Errorf("status %+v", status)
+		}
+	})
+}
+
+// localS3 starts an S3 server on the loopback interface and keeps the SDK from looking anywhere else.
+func localS3(t *testing.T) string {
+	for name, value := range map[string]string{
+		"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_EC2_METADATA_DISABLED": "true",
+		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "",
+	} {
+		t.Setenv(name, value)
+	}
+	server := httptest.NewServer(gofakes3.New(s3mem.New(), gofakes3.WithAutoBucket(true)).Server())
+	t.Cleanup(server.Close)
+	return "s3://backups/prod?endpoint=" + server.URL
+}
+
+func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
+	const tail = "0101T000000Z_0123456789abcdef.tar.gz.age"
+	kept := []string{"c_s1_2002" + tail, "c_s1_2999" + tail, "c_s10_2000" + tail, "d_s1_2000" + tail, "c_s1_notes"}
+	for kind, destination := range map[string]string{"directory": t.TempDir(), "s3": localS3(t)} {
+		t.Run(kind, func(t *testing.T) {
+			s, key := hourly(destination)
+			for _, name := range append(kept, "c_s1_2001"+tail) {
+				if err := s.store.put(t.Context(), name, []byte("x")); err != nil {
+					t.Fatal(err)
+				}
+			}
+			must(s.backUpIfDue(t.Context(), source))
+			all := must(s.store.list(t.Context(), ""))
+			added := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(kept, name) })
+			if len(added) != 1 || len(all) != len(kept)+1 {
+				t.Fatalf("the store holds %q", all)
+			}
+			content := must(s.store.open(t.Context(), added[0]))
+			defer content.Close()
+			if a, err := Decrypt(content, strings.NewReader(key)); err != nil || string(a.Files["state"]) != "content" {
+				t.Errorf("the new backup holds %q: %v", a.Files, err)
+			}
+		})
+	}
+}
+
+func TestS3ErrorNamesItsCause(t *testing.T) {
+	s, _ := hourly(localS3(t))
+	if _, err := s.store.open(t.Context(), "missing"); err == nil || !strings.Contains(err.Error(), "404 Not Found: NoSuchKey") {
+		t.Error(err)
+	}
+}
+
+func TestDecryptRejectsBadInput(t *testing.T) {
+	s, key := hourly(t.TempDir())
+	other, _ := hourly(t.TempDir())
+	archive := Archive{Files: must(source.Files())}
+	good := must(archive.encrypt(s.recipients))
+	flipped := bytes.Clone(good)
+	flipped[len(flipped)-20] ^= 1
+	for name, data := range map[string][]byte{
+		"truncated": good[:len(good)-1], "flipped bit": flipped, "other key": must(archive.encrypt(other.recipients)),
+		"path outside": must(Archive{Files: map[string][]byte{"../x": nil}}.encrypt(s.recipients)),
+	} {
+		if _, err := Decrypt(bytes.NewReader(data), strings.NewReader(key)); !errs.Is(err, errs.Invalid) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestInvalidConfigIsRejectedWithoutQuotingSecrets(t *testing.T) {
+	s, key := hourly(t.TempDir())
+	for name, change := range map[string]func(*Config){
+		"no recipient":   func(c *Config) { c.Recipients = nil },
+		"private key":    func(c *Config) { c.Recipients = []string{key} },
+		"relative path":  func(c *Config) { c.Destination = "backups" },
+		"password":       func(c *Config) { c.Destination = "s3://id:SECRET@bucket" },
+		"unknown option": func(c *Config) { c.Destination = "s3://bucket?regoin=x" },
+		"keeps nothing":  func(c *Config) { c.Keep = 0 },
+	} {
+		c := s.config
+		change(&c)
+		if _, err := New(c, s.log); !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), "SECRET") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"github.com/aws/aws-sdk-go-v2/config"
+)
+
+// maxResponse bounds an XML response in bytes.
+const maxResponse = 8 << 20
+
+// plainKey matches object keys that need no escaping in a URL or a signature.
+var plainKey = regexp.MustCompile(`^[\w./-]*$`)
+
+// bucket is a store in Amazon S3 or a compatible service. It uses the AWS SDK for credentials and signatures only: four simple
+// requests do not justify compiling the SDK's very large S3 client.
+type bucket struct {
+	name, prefix     string
+	region, endpoint string
+}
+
+func parseBucket(destination string) (b bucket, ok bool) {
+	u, err := url.Parse(destination)
+	if err != nil || u.Scheme != "s3" || u.Host == "" || u.User != nil || !plainKey.MatchString(u.Host+u.Path) {
+		return b, false
+	}
+	query := u.Query()
+	b = bucket{name: u.Host, region: query.Get("region"), endpoint: strings.TrimSuffix(query.Get("endpoint"), "/")}
+	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
+		b.prefix = prefix + "/"
+	}
+	query.Del("region")
+	query.Del("endpoint")
+	return b, len(query) == 0
+}
+
+// sign returns a signed path-style request. It reloads the AWS configuration, so that rotated credentials need no restart.
+func (b bucket) sign(ctx context.Context, method, resource string, body []byte) (*http.Request, error) {
+	c, err := config.LoadDefaultConfig(ctx, config.WithRegion(b.region), config.WithDefaultRegion("us-east-1"))
+	if err != nil {
+		return nil, err
+	}
+	credentials, err := c.Credentials.Retrieve(ctx)
+	if err != nil {
+		return nil, err
+	}
+	endpoint := cmp.Or(b.endpoint, "https://s3."+c.Region+".amazonaws.com")
+	r, err := http.NewRequestWithContext(ctx, method, endpoint+"/"+b.name+resource, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.Sum256(body)
+	hash := hex.EncodeToString(sum[:])
+	r.Header.Set("X-Amz-Content-Sha256", hash)
+	if method == http.MethodPut && b.endpoint == "" {
+		// Buckets with Object Lock require this header. Some compatible services reject it.
+		r.Header.Set("X-Amz-Checksum-Sha256", base64.StdEncoding.EncodeToString(sum[:]))
+	}
+	return r, v4.NewSigner().SignHTTP(ctx, credentials, r, hash, "s3", c.Region, time.Now())
+}
+
+// call returns the body of a successful response. It follows no redirects, and leaves retries to the scheduler.
+func (b bucket) call(ctx context.Context, method, resource string, body []byte) (io.ReadCloser, error) {
+	request, err := b.sign(ctx, method, resource, body)
+	if err != nil {
+		return nil, err
+	}
+	response, err := http.DefaultTransport.RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode >= http.StatusMultipleChoices {
+		var failure struct{ Code, Message string }
+		_ = decodeXML(response.Body, &failure) // Without details, the status is still reported.
+		return nil, fmt.Errorf("bucket %s: %s: %.100s %.300s", b.name, response.Status, failure.Code, failure.Message)
+	}
+	return response.Body, nil
+}
+
+func decodeXML(body io.ReadCloser, into any) error {
+	defer body.Close()
+	return xml.NewDecoder(io.LimitReader(body, maxResponse)).Decode(into)
+}
+
+func discard(body io.ReadCloser, err error) error {
+	if err != nil {
+		return err
+	}
+	return body.Close()
+}
+
+func (b bucket) put(ctx context.Context, name string, data []byte) error {
+	return discard(b.call(ctx, http.MethodPut, "/"+b.prefix+name, data))
+}
+
+func (b bucket) open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return b.call(ctx, http.MethodGet, "/"+b.prefix+name, nil)
+}
+
+func (b bucket) remove(ctx context.Context, name string) error {
+	return discard(b.call(ctx, http.MethodDelete, "/"+b.prefix+name, nil))
+}
+
+func (b bucket) list(ctx context.Context, prefix string) (names []string, err error) {
+	for query := (url.Values{"list-type": {"2"}, "prefix": {b.prefix + prefix}}); ; {
+		var page struct {
+			Keys []string `xml:"Contents>Key"`
+			Next string   `xml:"NextContinuationToken"`
+		}
+		body, err := b.call(ctx, http.MethodGet, "?"+query.Encode(), nil)
+		if err == nil {
+			err = decodeXML(body, &page)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, key := range page.Keys {
+			names = append(names, strings.TrimPrefix(key, b.prefix))
+		}
+		if page.Next == "" {
+			return names, nil
+		}
+		query.Set("continuation-token", page.Next)
+	}
+}

@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+)
+
+// store is a flat collection of named files.
+type store interface {
+	// put is atomic: a partly written file never appears under its name.
+	put(ctx context.Context, name string, data []byte) error
+	open(ctx context.Context, name string) (io.ReadCloser, error)
+	list(ctx context.Context, prefix string) ([]string, error)
+	remove(ctx context.Context, name string) error
+}
+
+// parseDestination does no I/O, so that an unreachable store never keeps a server from starting.
+func parseDestination(destination string) (store, error) {
+	if filepath.IsAbs(destination) {
+		return directory(destination), nil
+	}
+	if b, ok := parseBucket(destination); ok {
+		return b, nil
+	}
+	// The destination is not quoted because a URL could hold a password.
+	return nil, errs.New(errs.Invalid, "cannot use the backup destination").
+		WithHint("give --backup-to an absolute path or s3://BUCKET[/PREFIX][?region=REGION&endpoint=URL]; PREFIX may have letters, digits and _./-")
+}
+
+// directory is a store in the file system. It is created by the first backup.
+type directory string
+
+func (d directory) put(_ context.Context, name string, data []byte) error {
+	if err := os.MkdirAll(string(d), 0o700); err != nil {
+		return err
+	}
+	return pki.WriteFile(filepath.Join(string(d), name), data)
+}
+
+func (d directory) open(_ context.Context, name string) (io.ReadCloser, error) {
+	return os.Open(filepath.Join(string(d), name))
+}
+
+func (d directory) list(_ context.Context, prefix string) (names []string, err error) {
+	entries, err := os.ReadDir(string(d))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), prefix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+func (d directory) remove(_ context.Context, name string) error {
+	return os.Remove(filepath.Join(string(d), name))
+}
