@@ -37,7 +37,9 @@ type Config struct {
 	// Changed returns a channel that is closed at the next change of what callers may do: then open streams are checked at once.
 	// Default: they are at their next message.
 	Changed func() <-chan struct{}
-	// Logger gets the audit log. Required.
+	// Audit receives a record of each call that is refused or needs more than the role viewer. Default: records are dropped.
+	Audit func(*provisionrv1.AuditRecord)
+	// Logger gets a line for the same calls, without their targets. Required.
 	Logger *slog.Logger
 	// Now is the clock. Default: time.Now.
 	Now func() time.Time
@@ -57,6 +59,9 @@ func New(c Config) (*Door, error) {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.Audit == nil {
+		c.Audit = func(*provisionrv1.AuditRecord) {}
 	}
 	if c.Current == nil {
 		c.Current = func() bool { return true }
@@ -80,6 +85,8 @@ type Session struct {
 	Credential string
 	// Expires is when the credential ends; the zero value if it does not.
 	Expires time.Time
+	// remote is the caller's network address.
+	remote string
 	// check authenticates again with the same credential.
 	check func() (*provisionrv1.Caller, error)
 }
@@ -108,7 +115,7 @@ func CallerOf(ctx context.Context) *provisionrv1.Caller {
 // Authenticate finds out who makes a request. Errors have the kind errs.Unauthenticated or errs.Denied,
 // or errs.Unavailable while the state is not current.
 func (d *Door) Authenticate(r *http.Request) (*Session, error) {
-	s := &Session{}
+	s := &Session{remote: r.RemoteAddr}
 	if text, present := bearer(r); present {
 		name, sum, ok := parseToken(text)
 		if !ok {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // maxPublic bounds what a stranger may send to a public method, in bytes.
@@ -33,6 +34,9 @@ func (d *Door) Handler(next http.Handler) http.Handler {
 			d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
 				slog.String("http_method", r.Method), slog.String("path", clip(r.URL.Path)),
 				slog.String("outcome", string(errs.KindOf(err))), slog.String("error", err.Error()))
+			d.config.Audit(&provisionrv1.AuditRecord{
+				Remote: r.RemoteAddr, Method: clip(r.URL.EscapedPath()), Target: strings.ToValidUTF8(clip(err.Error()), ""), Outcome: string(errs.KindOf(err)),
+			})
 			if grpc {
 				WriteGRPCError(w, err)
 			} else {

@@ -1,0 +1,216 @@
+package audit
+
+import (
+	"bufio"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Daily quotas in bytes, counted since the server started. A caller that reaches its quota gets a final record with the
+// outcome quotaExceeded. Its further calls that day appear only in the server's log.
+const (
+	callerQuota = 64 << 20
+	// anonymousQuota is shared by all unauthenticated callers.
+	anonymousQuota = 1 << 20
+	quotaExceeded  = "audit-quota-exceeded"
+)
+
+const (
+	fileLayout = "2006-01-02.jsonl"
+	day        = 24 * time.Hour
+	// maxLine bounds a record that is read back, in bytes.
+	maxLine = 1 << 20
+)
+
+// Trail is the audit trail of one server. It is safe for concurrent use.
+type Trail struct {
+	dir, server string
+	days        int
+	log         *slog.Logger
+
+	mu    sync.Mutex
+	today string
+	file  *os.File
+	// used is the number of bytes written today, by caller name.
+	used map[string]int
+	err  error
+}
+
+// New returns the trail of a server in dir, which the first record creates. Records are kept for at least that many days.
+func New(dir, server string, days int, log *slog.Logger) *Trail {
+	return &Trail{dir: dir, server: server, days: days, log: log}
+}
+
+// Append sets the time and server of a record and stores it. A failure is reported by [Trail.Err] instead of failing the call,
+// so that a full disk does not lock out the administrator who has to repair it.
+func (t *Trail) Append(r *provisionrv1.AuditRecord) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r.Time, r.Server = timestamppb.Now(), t.server
+	err := t.write(r)
+	if err != nil && t.err == nil {
+		t.log.Error("cannot write the audit trail", "err", err)
+	}
+	t.err = err
+}
+
+func (t *Trail) write(r *provisionrv1.AuditRecord) error {
+	if err := t.openFile(r.GetTime().AsTime().Format(fileLayout)); err != nil {
+		return err
+	}
+	caller, quota := r.GetCaller().GetName(), callerQuota
+	if caller == "" {
+		quota = anonymousQuota
+	}
+	if t.used[caller] >= quota {
+		return nil
+	}
+	if err := t.writeLine(r); err != nil || t.used[caller] < quota {
+		return err
+	}
+	return t.writeLine(&provisionrv1.AuditRecord{Time: r.Time, Server: r.Server, Caller: r.Caller, Outcome: quotaExceeded})
+}
+
+func (t *Trail) writeLine(r *provisionrv1.AuditRecord) error {
+	line, err := protojson.Marshal(r)
+	if err != nil {
+		return err
+	}
+	n, err := t.file.Write(append(line, '\n'))
+	t.used[r.GetCaller().GetName()] += n
+	if err != nil {
+		// Reopening terminates the partial line.
+		return errors.Join(err, t.closeFile())
+	}
+	return nil
+}
+
+// openFile makes the named file the current one. A new day resets the quotas and deletes expired files.
+func (t *Trail) openFile(name string) (err error) {
+	if name != t.today {
+		t.today, t.used = name, map[string]int{}
+		if err := errors.Join(t.closeFile(), t.deleteExpired()); err != nil {
+			t.log.Warn("cannot rotate the audit trail", "err", err)
+		}
+	}
+	if t.file != nil {
+		return nil
+	}
+	if err := os.MkdirAll(t.dir, 0o700); err != nil {
+		return err
+	}
+	if t.file, err = os.OpenFile(filepath.Join(t.dir, name), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600); err != nil {
+		return err
+	}
+	if err := terminateLastLine(t.file); err != nil {
+		return errors.Join(err, t.closeFile())
+	}
+	return nil
+}
+
+// terminateLastLine keeps a record that was cut off by a power loss or a full disk from corrupting the next one.
+func terminateLastLine(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
+		return err
+	}
+	var last [1]byte
+	if _, err := f.ReadAt(last[:], info.Size()-1); err != nil || last[0] == '\n' {
+		return err
+	}
+	_, err = f.WriteString("\n")
+	return err
+}
+
+// deleteExpired counts files instead of comparing dates, so that a clock that jumps ahead cannot erase the trail.
+func (t *Trail) deleteExpired() error {
+	names, err := t.files(time.Time{})
+	names = slices.DeleteFunc(names, func(name string) bool { return name >= t.today })
+	for _, name := range names[:max(0, len(names)-t.days)] {
+		err = errors.Join(err, os.Remove(filepath.Join(t.dir, name)))
+	}
+	return err
+}
+
+// files returns the names of the files that may hold records at or after a time, oldest first.
+func (t *Trail) files(since time.Time) (names []string, err error) {
+	entries, err := os.ReadDir(t.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		if date, err := time.Parse(fileLayout, e.Name()); err == nil && date.Add(day).After(since) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+// List returns the newest records at or after a time, at most limit, oldest first. An empty caller matches all callers.
+func (t *Trail) List(since time.Time, caller string, limit int) (records []*provisionrv1.AuditRecord, err error) {
+	matches := func(r *provisionrv1.AuditRecord) bool {
+		return !r.GetTime().AsTime().Before(since) && (caller == "" || caller == r.GetCaller().GetName())
+	}
+	names, err := t.files(since)
+	for i := len(names) - 1; i >= 0 && len(records) < limit && err == nil; i-- {
+		var older []*provisionrv1.AuditRecord
+		older, err = readLast(filepath.Join(t.dir, names[i]), limit-len(records), matches)
+		records = append(older, records...)
+	}
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot read the audit trail: %w", err).WithHint("check the disk and the permissions of %s", t.dir)
+	}
+	return records, nil
+}
+
+// readLast returns the last n matching records of a file. It skips lines that were cut off.
+func readLast(path string, n int, matches func(*provisionrv1.AuditRecord) bool) (records []*provisionrv1.AuditRecord, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	decoder, lines := protojson.UnmarshalOptions{DiscardUnknown: true}, bufio.NewScanner(f)
+	for lines.Buffer(nil, maxLine); lines.Scan(); {
+		if r := new(provisionrv1.AuditRecord); decoder.Unmarshal(lines.Bytes(), r) == nil && matches(r) {
+			records = append(records, r)
+			records = records[max(0, len(records)-n):]
+		}
+	}
+	return records, lines.Err()
+}
+
+// Err returns why the latest record could not be written, or nil.
+func (t *Trail) Err() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.err
+}
+
+// Close flushes the trail to disk.
+func (t *Trail) Close() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.closeFile()
+}
+
+func (t *Trail) closeFile() error {
+	f := t.file
+	if f == nil {
+		return nil
+	}
+	t.file = nil
+	return errors.Join(f.Sync(), f.Close())
+}

@@ -1,0 +1,125 @@
+package auth
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"golang.org/x/crypto/ssh"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// maxTarget bounds the description of a call's target in bytes. It fits the names of the largest manifest.
+const maxTarget = 80 << 10
+
+// targetFields are the request fields that the audit trail shows. A field that is not listed is never recorded, so a new one
+// cannot leak a secret.
+var targetFields = []protoreflect.Name{
+	"kind", "name", "pool", "selector", "user", "role", "serial", "origin", "size", "to", "purpose", "action", "approve",
+	"level", "abandon", "at_once", "cancel", "dry_run",
+}
+
+// audited reports whether a method is recorded even when it is allowed. Those that viewers may call are not.
+func (d *Door) audited(method string) bool { return d.roles[method] != provisionrv1.Role_ROLE_VIEWER }
+
+// auditResult logs and records a call that was allowed and has ended.
+func (d *Door) auditResult(ctx context.Context, method string, req, resp any, err error) {
+	if !d.audited(method) {
+		return
+	}
+	outcome, target := "ok", targetOf(req)
+	if err != nil {
+		outcome = string(errs.KindOf(errs.FromRPC(err)))
+	} else if credential := issuedBy(resp); credential != "" {
+		target = append(target, "issued="+credential)
+	}
+	d.config.Logger.LogAttrs(ctx, slog.LevelInfo, "call", append(callerAttrs(ctx), slog.String("method", method), slog.String("outcome", outcome))...)
+	d.record(ctx, method, target, outcome)
+}
+
+// auditRefusal logs and records a call that the caller's role does not allow.
+func (d *Door) auditRefusal(ctx context.Context, method string, req any, err error) {
+	outcome := string(errs.KindOf(err))
+	d.config.Logger.LogAttrs(ctx, slog.LevelWarn, "call refused", append(callerAttrs(ctx),
+		slog.String("method", method), slog.String("outcome", outcome), slog.String("error", err.Error()))...)
+	d.record(ctx, method, targetOf(req), outcome)
+}
+
+func (d *Door) record(ctx context.Context, method string, target []string, outcome string) {
+	r := &provisionrv1.AuditRecord{Method: method, Target: text.Clip(strings.Join(target, " "), maxTarget), Outcome: outcome}
+	if s := FromContext(ctx); s != nil {
+		r.Caller, r.Credential, r.Remote = s.Caller, s.Credential, s.remote
+	}
+	d.config.Audit(r)
+}
+
+// targetOf lists what a request acts on.
+func targetOf(req any) (target []string) {
+	message, ok := req.(proto.Message)
+	if !ok {
+		return nil
+	}
+	m := message.ProtoReflect()
+	for _, name := range targetFields {
+		switch f := m.Descriptor().Fields().ByName(name); {
+		case f == nil, !m.Has(f) && name != "size" && name != "approve": // Zero is a meaningful value of these two.
+		case name == "role":
+			target = append(target, "role="+roleName(provisionrv1.Role(m.Get(f).Enum())))
+		default:
+			target = append(target, string(name)+"="+m.Get(f).String())
+		}
+	}
+	switch r := req.(type) {
+	case *provisionrv1.ExecRequest:
+		target = append(target, fmt.Sprintf("command=%q", r.GetCommand()))
+	case interface{ GetMember() *provisionrv1.Member }:
+		target = append(target, "member/"+r.GetMember().GetMetadata().GetName())
+	case *provisionrv1.ApplyRequest:
+		for _, o := range r.GetObjects() {
+			for kind, value := range o.ProtoReflect().Range {
+				if object, ok := value.Message().Interface().(interface{ GetMetadata() *provisionrv1.Metadata }); ok {
+					target = append(target, string(kind.Name())+"/"+object.GetMetadata().GetName())
+				}
+			}
+		}
+	}
+	return target
+}
+
+// issuedBy identifies the credential that a response hands out, or returns "".
+func issuedBy(resp any) string {
+	switch r := resp.(type) {
+	case *provisionrv1.CreateTokenResponse:
+		return "token/" + r.GetToken().GetMetadata().GetName()
+	case *provisionrv1.IssueCertificateResponse:
+		if chain, err := pki.ParseCerts([]byte(r.GetCertificate())); err == nil {
+			return "certificate/" + pki.Serial(chain[0])
+		}
+	case *provisionrv1.SignSshKeyResponse:
+		key, _, _, _, _ := ssh.ParseAuthorizedKey([]byte(r.GetCertificate()))
+		if cert, ok := key.(*ssh.Certificate); ok {
+			return "ssh/" + ssh.FingerprintSHA256(cert.Key)
+		}
+	}
+	return ""
+}
+
+func callerAttrs(ctx context.Context) []slog.Attr {
+	session := FromContext(ctx)
+	if session == nil {
+		return []slog.Attr{slog.String("caller", "")}
+	}
+	return []slog.Attr{
+		slog.String("caller", session.Caller.GetName()),
+		slog.String("kind", session.Caller.GetKind()),
+		slog.String("role", roleName(session.Caller.GetRole())),
+		slog.String("credential", session.Credential),
+	}
+}

@@ -1,0 +1,25 @@
+package auth
+
+import (
+	"strings"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestTargetNamesObjectsButNoSecrets(t *testing.T) {
+	pool := &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}}}
+	for want, req := range map[string]any{
+		"name=db":             &provisionrv1.PutSecretRequest{Name: "db", Value: []byte("secret")},
+		"name=deploy":         &provisionrv1.RunWorkflowRequest{Name: "deploy", Parameters: map[string]string{"password": "secret"}},
+		"name=web size=0":     &provisionrv1.ScalePoolRequest{Name: "web"},
+		"pool/web":            &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{pool, {}}},
+		"user=ann role=admin": &provisionrv1.CreateTokenRequest{User: "ann", Role: provisionrv1.Role_ROLE_ADMIN},
+
+		`selector=web-1 command=["ls" "a b"]`: &provisionrv1.ExecRequest{Selector: "web-1", Command: []string{"ls", "a b"}, Stdin: []byte("secret")},
+	} {
+		if got := strings.Join(targetOf(req), " "); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
