@@ -85,21 +85,39 @@ func fits(before, saved *state.Snapshot) error {
 		WithHint("restore one that was taken after the first of today's servers had joined")
 }
 
-// namesClash refuses a snapshot in which something else has the name by which the zones know a server that has joined since.
+// namesClash refuses a snapshot that needs a name server to be renamed while some members would not understand that.
 func namesClash(before, saved *state.Snapshot) error {
 	for m := range before.Members() {
-		server := m.GetMetadata().GetName()
-		for z := range saved.Zones() {
-			name := state.MemberName(z.GetMetadata().GetName(), server)
-			held := saved.NameOwner(name.Zone, name.Name)
-			if held == nil || *held == name {
-				continue
-			}
-			return errs.New(errs.Conflict, "in the snapshot %s %s has the name %s, which is that of server %s today", held.Kind, held.Owner, name.Name, server).
-				WithHint("remove that server and have it join again under another name, then restore: provisionr cluster remove-member %s", server)
+		if renamed := withFreeName(m, saved); renamed != m && fsm.Needs(putMember(renamed)) > before.FeatureLevel() {
+			return errs.New(errs.Conflict, "the snapshot uses the name %s, which belongs to server %s today", state.NameServer(m), m.GetMetadata().GetName()).
+				WithHint("finish the upgrade of all servers, then restore again")
 		}
 	}
 	return nil
+}
+
+// withFreeName returns m, or a copy with another DNS name if the snapshot gives m's name to a pool or record. That can happen
+// when m joined after the snapshot was taken.
+func withFreeName(m *provisionrv1.Member, saved *state.Snapshot) *provisionrv1.Member {
+	for n := 2; nameTaken(m, saved); n++ {
+		m = proto.CloneOf(m)
+		m.NameServer = fmt.Sprintf("ns%d-%s", n, m.GetMetadata().GetName())
+	}
+	return m
+}
+
+func nameTaken(m *provisionrv1.Member, s *state.Snapshot) bool {
+	for z := range s.Zones() {
+		name := state.MemberName(z.GetMetadata().GetName(), m)
+		if held := s.NameOwner(name.Zone, name.Name); held != nil && *held != name {
+			return true
+		}
+	}
+	return false
+}
+
+func putMember(m *provisionrv1.Member) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
 }
 
 // sameKey reports whether the data key that was wrapped for one record of a server can be unwrapped by that of the other.
@@ -129,7 +147,7 @@ func outlasting(before, saved *state.Snapshot) []*raftlogv1.Command {
 	}
 	var key *raftlogv1.SealedKey
 	for m := range before.Members() {
-		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}})
+		commands = append(commands, putMember(withFreeName(m, saved)))
 		if name := m.GetMetadata().GetName(); saved.SealedKey().GetWrapped()[name] != nil && !sameKey(saved.Member(name), m) {
 			if key == nil {
 				key = proto.CloneOf(saved.SealedKey())

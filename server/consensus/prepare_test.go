@@ -140,6 +140,13 @@ func TestRefusedSnapshots(t *testing.T) {
 			t.Errorf("%s: %v, want %s", name, err, test.kind)
 		}
 	}
+	if _, _, err := prepared(t, now, stateOf(t, map[string]string{"a": "key a"})); err != nil {
+		t.Errorf("without a data key: %v", err)
+	}
+}
+
+func TestRestoreRenamesClashingNameServer(t *testing.T) {
+	now := stateOf(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
 	taken := stateOf(t, map[string]string{"a": "key a"}, "a")
 	if err := amend(taken, &provisionrv1.Caller{Name: "test", Kind: "server"}, []*raftlogv1.Command{{Kind: &raftlogv1.Command_ApplyObjects{
 		ApplyObjects: &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
@@ -149,10 +156,13 @@ func TestRefusedSnapshots(t *testing.T) {
 	}}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := prepared(t, now, taken); !errs.Is(err, errs.Conflict) || !strings.Contains(errs.HintOf(err), "remove-member b") {
-		t.Errorf("a record has the name of a server of today: %v (%s)", err, errs.HintOf(err))
+	result, _, err := prepared(t, now, taken)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if _, _, err := prepared(t, now, stateOf(t, map[string]string{"a": "key a"})); err != nil {
-		t.Errorf("without a data key: %v", err)
+	for name, want := range map[string]string{"ns-a": "a", "ns-b": "default", "ns2-b": "b"} {
+		if got := result.NameOwner("default", name); got == nil || got.Owner != want {
+			t.Errorf("%s belongs to %v, want %s", name, got, want)
+		}
 	}
 }

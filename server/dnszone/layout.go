@@ -106,7 +106,7 @@ func (l *layout) holds(s *state.Snapshot, cfg Config) bool {
 func nameServers(s *state.Snapshot, cfg Config, domain string) []zone.NameServer {
 	var servers []zone.NameServer
 	for m := range s.Members() {
-		servers = append(servers, zone.NameServer{Name: state.NameServer(m.GetMetadata().GetName()) + "." + domain, Addresses: cfg.hosts(m)})
+		servers = append(servers, zone.NameServer{Name: state.NameServer(m) + "." + domain, Addresses: cfg.hosts(m)})
 	}
 	if len(servers) == 0 {
 		servers = append(servers, zone.NameServer{Name: "ns." + domain})

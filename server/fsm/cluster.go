@@ -47,9 +47,9 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 	if err := checkName("member", name); err != nil {
 		return err
 	}
-	if !validName(state.NameServer(name)) {
-		return errs.New(errs.Invalid, "the name %s is too long for a server: it is %s in the zones", name, state.NameServer(name)).
-			WithHint("the names of servers have at most %d characters", maxName-len(state.NameServer("")))
+	if !validName(state.NameServer(wanted)) {
+		return errs.New(errs.Invalid, "the name %s is too long for a server: it is %s in the zones", name, state.NameServer(wanted)).
+			WithHint("the names of servers have at most %d characters", maxName-len(state.NameServer(nil)))
 	}
 	present := a.Member(name)
 	if present == nil {
@@ -57,7 +57,7 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 			return errs.New(errs.Exhausted, "a cluster has at most %d members", maxMembers)
 		}
 		for z := range a.Zones() {
-			if err := a.claimName(state.MemberName(z.GetMetadata().GetName(), name)); err != nil {
+			if err := a.claimName(state.MemberName(z.GetMetadata().GetName(), wanted)); err != nil {
 				return err
 			}
 		}
@@ -73,6 +73,7 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 	}
 	if p := present.GetMetadata(); p != nil {
 		m.Metadata.Uid, m.Metadata.Generation, m.Metadata.Created, m.Metadata.Version = p.GetUid(), p.GetGeneration(), p.GetCreated(), p.GetVersion()
+		m.NameServer = present.GetNameServer() // It is registered in every zone.
 		if proto.Equal(m, present) {
 			return nil
 		}
@@ -102,7 +103,7 @@ func (a *applier) removeMember(name string) *errs.Error {
 		return err
 	}
 	for z := range a.Zones() {
-		a.ReleaseName(state.MemberName(z.GetMetadata().GetName(), name))
+		a.ReleaseName(state.MemberName(z.GetMetadata().GetName(), present))
 	}
 	a.names = true
 	a.event("MemberRemoved", fmt.Sprintf("server %s is no member any more", name), false, "", nil)

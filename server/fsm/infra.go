@@ -54,7 +54,7 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	// Its records have their names now; one of a name server is a conflict.
 	a.Put(zone)
 	for m := range a.Members() {
-		if err := a.claimName(state.MemberName(name, m.GetMetadata().GetName())); err != nil {
+		if err := a.claimName(state.MemberName(name, m)); err != nil {
 			return err
 		}
 	}
@@ -142,7 +142,7 @@ func (a *applier) deleteZone(name string) *errs.Error {
 		return inUse("zone", name, "pool "+pool)
 	}
 	for m := range a.Members() {
-		a.ReleaseName(state.MemberName(name, m.GetMetadata().GetName()))
+		a.ReleaseName(state.MemberName(name, m))
 	}
 	a.Delete(zone)
 	a.names = true

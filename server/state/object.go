@@ -146,11 +146,16 @@ func ZoneNames(z *provisionrv1.Zone) iter.Seq[NameOwner] {
 }
 
 // NameServer returns the name, within each zone, of a member as a name server.
-func NameServer(member string) string { return "ns-" + member }
+func NameServer(m *provisionrv1.Member) string {
+	if name := m.GetNameServer(); name != "" {
+		return name
+	}
+	return "ns-" + m.GetMetadata().GetName()
+}
 
 // MemberName returns the registry entry of a member in a zone.
-func MemberName(zone, member string) NameOwner {
-	return NameOwner{Zone: zone, Name: NameServer(member), Kind: OwnerMember, Owner: member}
+func MemberName(zone string, m *provisionrv1.Member) NameOwner {
+	return NameOwner{Zone: zone, Name: NameServer(m), Kind: OwnerMember, Owner: m.GetMetadata().GetName()}
 }
 
 // rebuildNames fills the name registry from the tables that it is derived from. Zones have their records' names by themselves.
@@ -164,7 +169,7 @@ func (tx *Tx) rebuildNames() error {
 	// Nobody has a name yet but static records.
 	for z := range tx.Zones() {
 		for m := range tx.Members() {
-			if err := claim(MemberName(z.GetMetadata().GetName(), m.GetMetadata().GetName())); err != nil {
+			if err := claim(MemberName(z.GetMetadata().GetName(), m)); err != nil {
 				return err
 			}
 		}
