@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/consensus"
 )
 
 // authorityRetry is the pause after authorities could not be changed, as while a server is away.
@@ -58,8 +59,8 @@ func (s *Server) away(ctx context.Context) (names []string) {
 		return []string{"every server"}
 	}
 	for _, m := range members {
-		if m.GetHealth() != "alive" {
-			names = append(names, m.GetMember().GetMetadata().GetName())
+		if m.GetHealth() != consensus.Alive {
+			names = append(names, nameOf(m))
 		}
 	}
 	return names

@@ -12,8 +12,12 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
+
+// DefaultAuditDays covers a yearly review with a month to spare.
+const DefaultAuditDays = 400
 
 // Ports of a member, one purpose each.
 type Ports struct {
@@ -69,6 +73,18 @@ type Config struct {
 	Local *Local
 	// Notify are the targets that are told of rollouts that need a person, while this member leads; see notify.Parse.
 	Notify []string
+	// NonVoting makes this member replicate the log and serve clients without voting or leading.
+	NonVoting bool
+	// HoldFeatureLevel keeps the cluster at its current feature level, so that servers can return to the previous release.
+	HoldFeatureLevel bool
+	// RemoveDeadAfter is how long another member may be unreachable before this one, as the leader, removes it. Default: for ever.
+	RemoveDeadAfter time.Duration
+	// Backup schedules backups by this member. Default: none.
+	Backup *backup.Config
+	// AuditDays is the number of days that audit records are kept. Default: [DefaultAuditDays].
+	AuditDays int
+	// LogLevel is the level of Logger, which the API may change. Default: the level is fixed.
+	LogLevel *slog.LevelVar
 	// Simulate runs the agent of a simulated machine until ctx ends. Default: machines of the provider sim never join.
 	Simulate func(ctx context.Context, m sim.Machine) error
 	// Version is reported.
@@ -99,6 +115,9 @@ func (c *Config) check() error {
 	def(&c.Ports.DNS, 53)
 	if c.DNSRateLimit <= 0 {
 		c.DNSRateLimit = 1000
+	}
+	if c.AuditDays <= 0 {
+		c.AuditDays = DefaultAuditDays
 	}
 	if c.ClusterName == "" {
 		c.ClusterName = "provisionr"

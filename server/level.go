@@ -67,3 +67,11 @@ func common(s *state.Snapshot) uint32 {
 	}
 	return level
 }
+
+// offeredLevel is the feature level in this member's record. The cluster's level never rises above it.
+func (s *Server) offeredLevel() uint32 {
+	if cluster := s.store.Read().Cluster(); cluster != nil && s.config.HoldFeatureLevel {
+		return cluster.GetFeatureLevel()
+	}
+	return featureLevel
+}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -26,7 +27,7 @@ func (m membership) Status() *provisionrv1.MemberStatus {
 func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error) {
 	all, err := m.Node.Members(ctx)
 	for _, status := range all {
-		if status.GetMember().GetMetadata().GetName() == m.server.config.Name {
+		if nameOf(status) == m.server.config.Name {
 			m.complete(status)
 		}
 	}
@@ -36,6 +37,18 @@ func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, 
 func (m membership) complete(status *provisionrv1.MemberStatus) {
 	_, machines := m.server.hub.Sessions()
 	status.Sessions = uint32(len(machines))
+	if err := m.server.trail.Err(); err != nil {
+		status.AuditError = err.Error()
+	}
+	if m.server.backups != nil {
+		backups := m.server.backups.Status()
+		if !backups.Last.IsZero() {
+			status.LastBackup = timestamppb.New(backups.Last)
+		}
+		if backups.Err != nil {
+			status.BackupError = strings.ToValidUTF8(backups.Err.Error(), "")
+		}
+	}
 	if cert, err := m.server.id.store.Certificate(); err == nil {
 		status.CertificateExpires = timestamppb.New(cert.Leaf.NotAfter)
 	}

@@ -161,7 +161,7 @@ func Restore(dir, identityDir string, snapshot io.Reader, logger *slog.Logger) (
 	if err != nil {
 		return "", err
 	}
-	if err := opens(who, identityDir, saved.Read()); err != nil {
+	if err := checkCanDecrypt(who, saved.Read()); err != nil {
 		return "", err
 	}
 	undo, err := copyIdentity(identityDir, dir)
@@ -183,8 +183,8 @@ func Restore(dir, identityDir string, snapshot io.Reader, logger *slog.Logger) (
 	return o.Name, errors.Join(err, o.Close())
 }
 
-// opens refuses an identity that cannot open the secrets of a snapshot, and says whose can.
-func opens(id *identity, dir string, saved *state.Snapshot) error {
+// checkCanDecrypt rejects an identity that cannot decrypt the secrets of a snapshot, and names those that can.
+func checkCanDecrypt(id *identity, saved *state.Snapshot) error {
 	var able []string
 	for m := range saved.Members() {
 		name := m.GetMetadata().GetName()
@@ -196,7 +196,7 @@ func opens(id *identity, dir string, saved *state.Snapshot) error {
 		}
 		able = append(able, name)
 	}
-	return errs.New(errs.Conflict, "the identity in %s cannot open the snapshot", dir).
+	return errs.New(errs.Conflict, "the identity in %s cannot open the snapshot", id.dir).
 		WithHint("give the folder identity from the data directory, or a backup, of one of: %s", strings.Join(able, ", "))
 }
 

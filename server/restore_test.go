@@ -33,6 +33,8 @@ type trio struct {
 	// patience is that of the members which join from now on. A change of leader during a restore stops a member, which is not what is
 	// tested there: it is long.
 	patience time.Duration
+	// nonVoting applies to the members that join from now on.
+	nonVoting bool
 }
 
 // running is a member, and how to end it.
@@ -67,7 +69,7 @@ func (c *trio) join(name string) *running {
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
 		Ports:    Ports{API: freePort(c.t), Agent: freePort(c.t), Member: freePort(c.t), DNS: freePort(c.t)},
 		Admin:    func(admin Credentials) error { c.admin = admin; return nil },
-		patience: c.patience,
+		patience: c.patience, NonVoting: c.nonVoting,
 	}
 	for _, m := range c.members {
 		token, err := provisionrv1.NewClusterServiceClient(m.api).CreateJoinToken(c.t.Context(), &provisionrv1.CreateJoinTokenRequest{})
@@ -136,9 +138,9 @@ func (c *trio) launch(config Config) (m *running, await func()) {
 			c.t.Fatalf("%s is not ready", config.Name)
 		}
 		m.api = dialAPI(c.t, config.Ports.API, c.admin)
-		c.eventually(config.Name+" votes", func() error {
-			if !m.node.Status().GetVoter() {
-				return errors.New("no vote")
+		c.eventually(config.Name+" votes as configured", func() error {
+			if m.node.Status().GetVoter() == config.NonVoting {
+				return errors.New("not yet")
 			}
 			return nil
 		})
@@ -175,18 +177,15 @@ func (c *trio) leader() (leader *running) {
 	return leader
 }
 
-// lead has the others end and come back until a member leads.
+// lead transfers the leadership to a member.
 func (c *trio) lead(name string) {
 	c.t.Helper()
-	for range 20 {
-		leader := c.leader()
-		if leader.config.Name == name {
-			return
+	c.eventually(name+" leads", func() error {
+		if leader, err := c.leader().node.Transfer(c.t.Context(), name); leader != name {
+			return fmt.Errorf("%q leads: %w", leader, err)
 		}
-		leader.stop()
-		c.start(leader.config)
-	}
-	c.t.Fatalf("%s never leads", name)
+		return nil
+	})
 }
 
 func (c *trio) eventually(what string, holds func() error) {
@@ -356,6 +355,7 @@ func TestRestoreOlderThanMember(t *testing.T) {
 	}
 	c.healthy("a restore by one that the snapshot does not know")
 
+	c.lead("b")
 	before := c.members["a"].store.Read().SealedKey().GetNewest()
 	_, err = provisionrv1.NewClusterServiceClient(c.members["a"].api).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: "c"})
 	if err != nil {
@@ -374,6 +374,7 @@ func TestRestoreOlderThanMember(t *testing.T) {
 	}
 
 	// The leader leaves too: the one that is left has no other to ask.
+	c.lead("a")
 	_, err = provisionrv1.NewClusterServiceClient(c.members["b"].api).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: "a"})
 	if err != nil {
 		t.Fatal(err)

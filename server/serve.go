@@ -17,6 +17,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/api"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/console"
@@ -95,7 +96,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	log := s.config.Logger.With("part", "api")
 	door, err := auth.New(auth.Config{
 		State: func() auth.Records { return s.store.Read() }, Roots: s.roots, Public: []string{api.JoinMethod},
-		Current: s.current.Load, Logger: log,
+		Current: s.current.Load, Audit: s.trail.Append, Logger: log,
 		Changed: func() <-chan struct{} {
 			return s.store.Watch(state.TableUsers, state.TableTokens, state.TableMembers, state.TableAuthorities, state.TableRevocations)
 		},
@@ -116,7 +117,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
 		Firewall: reconcile.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
 		MayReboot: reconcile.MayReboot, RebootTimeout: reconcile.RebootDeadline, VpnNodes: desired.VpnNodes,
-		Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
+		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
 		return err
@@ -166,13 +167,12 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 		return s.node.LeaderLoop(ctx, func(ctx context.Context) error { return s.ca.KeepSSH(ctx, s.authorities, s.commit) })
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, s.keepAuthorities) })
-	var targets []notify.Target
 	for _, text := range s.config.Notify {
 		target, err := notify.Parse(text)
 		if err != nil {
 			return err
 		}
-		targets = append(targets, target)
+		s.targets = append(s.targets, target)
 	}
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
@@ -180,28 +180,39 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 			_, err := s.node.Do(ctx, s.caller(), "", command)
 			return err
 		},
-		Notify: func(ctx context.Context, subject, text string) error {
-			return s.tellPeople(ctx, targets, subject, text)
-		},
+		Notify: s.notifyAll,
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
-	s.startNotices(ctx, group, targets)
+	s.startNotices(ctx, group)
+	s.startMaintenance(ctx, group)
 	return nil
 }
 
-// tellPeople tells all targets something in words.
-func (s *Server) tellPeople(ctx context.Context, targets []notify.Target, subject, text string) error {
+// startMaintenance starts the loops that look after the servers themselves.
+func (s *Server) startMaintenance(ctx context.Context, group *errgroup.Group) {
+	group.Go(func() error { return s.node.LeaderLoop(ctx, s.raiseWarnings) })
+	if s.config.RemoveDeadAfter > 0 {
+		group.Go(func() error { return s.node.LeaderLoop(ctx, s.removeDeadMembers) })
+	}
+	if s.backups != nil {
+		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles}
+		group.Go(func() error { return s.backups.Run(ctx, source) })
+	}
+}
+
+// notifyAll sends a message to every notification target.
+func (s *Server) notifyAll(ctx context.Context, subject, text string) error {
 	name := cmp.Or(s.store.Read().Cluster().GetName(), "provisionr")
 	var failed []error
-	for _, target := range targets {
+	for _, target := range s.targets {
 		failed = append(failed, target.Send(ctx, notify.Notice{Cluster: name, Subject: subject, Message: text}))
 	}
 	return errors.Join(failed...)
 }
 
 // startNotices tells people of rollouts that need one of them, while this member leads.
-func (s *Server) startNotices(ctx context.Context, group *errgroup.Group, targets []notify.Target) {
-	for _, target := range targets {
+func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
+	for _, target := range s.targets {
 		notifier := notify.New(notify.Config{
 			Store: s.store, Target: target, Rollouts: api.Rollouts, Commit: s.commit, Logger: s.config.Logger.With("part", "notify"),
 		})
@@ -239,7 +250,9 @@ func (s *Server) keepRecord(ctx context.Context) error {
 			if err := s.config.checkNetwork(s.store.Read().Network(localName)); err != nil {
 				return err
 			}
-			err = s.putRecord(ctx)
+			if err = s.putRecord(ctx); s.config.NonVoting && errs.Is(err, errs.Unsupported) {
+				return errs.New(errs.Unsupported, "cannot become a non-voting member: %w", err).WithHint("omit --non-voting until the upgrade of all servers is complete")
+			}
 		}
 		if err == nil {
 			return nil

@@ -18,11 +18,14 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api"
+	"github.com/provisionr/provisionr/server/audit"
+	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/consensus"
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/notify"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/provider/remote"
@@ -54,6 +57,11 @@ type Server struct {
 	agents    *boot.Agents
 	// actor changes things for runs of workflows.
 	actor *api.Actor
+	trail *audit.Trail
+	// backups is nil unless backups are configured.
+	backups *backup.Scheduler
+	// targets receive notifications.
+	targets []notify.Target
 	// apiPort and agentPort are the listeners, which get the gateways of networks that appear later.
 	apiPort, agentPort *merged
 	// remembered are the servers that this member knew before it started; nil where it knew none.
@@ -109,7 +117,16 @@ func open(c Config) (s *Server, release func(), err error) {
 		return nil, nil, errs.New(errs.Invalid, "cannot start: %s belongs to no cluster", c.DataDir).
 			WithHint("begin one with --bootstrap, or join one with --join TOKEN --join-address HOST:PORT")
 	}
+	if id.who == nil && c.Bootstrap && c.NonVoting {
+		return nil, nil, errs.New(errs.Invalid, "cannot create a cluster with a non-voting server").WithHint("omit --non-voting on the first server")
+	}
 	s = &Server{config: c, id: id, store: state.New(), caughtUp: make(chan struct{}), fatal: make(chan error, 1)}
+	s.trail = audit.New(filepath.Join(c.DataDir, "audit"), c.Name, c.AuditDays, c.Logger)
+	if c.Backup != nil {
+		if s.backups, err = backup.New(*c.Backup, c.Logger.With("part", "backup")); err != nil {
+			return nil, nil, err
+		}
+	}
 	if s.remembered, err = id.recall(); err != nil {
 		c.Logger.Warn("this member knows the other servers by their certificates alone", "err", err)
 	}
@@ -192,6 +209,9 @@ func (s *Server) close(cancel context.CancelFunc, group *errgroup.Group) {
 			s.config.Logger.Error("cannot close the log cleanly", "err", err)
 		}
 	}
+	if err := s.trail.Close(); err != nil {
+		s.config.Logger.Error("cannot close the audit trail", "err", err)
+	}
 	if s.conns != nil {
 		s.conns.Close()
 	}
@@ -225,7 +245,9 @@ func (s *Server) self() *provisionrv1.Member {
 		AgentAddress: c.hostPort(c.Ports.Agent),
 		DnsAddress:   c.hostPort(c.Ports.DNS),
 		SealingKey:   s.id.seal.Public(), KeyFingerprint: s.id.fingerprint,
-		FeatureLevel: featureLevel,
+		FeatureLevel: s.offeredLevel(),
+		NameServer:   s.store.Read().Member(c.Name).GetNameServer(),
+		NonVoting:    c.NonVoting,
 		Version:      c.Version,
 		NetworkHosts: hosts,
 	}

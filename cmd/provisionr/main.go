@@ -14,5 +14,5 @@ func main() {
 		os.Exit(local.Init(os.Args[2:]))
 	}
 	s := cli.System()
-	os.Exit(cli.Main(cli.New(s, host.NewServer(s), host.NewDev(s)), s, os.Args[1:]))
+	os.Exit(cli.Main(host.NewRoot(s), s, os.Args[1:]))
 }

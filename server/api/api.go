@@ -146,6 +146,10 @@ type Config struct {
 	ZoneKeys ZoneKeys
 	// Fault returns what keeps this server from writing, or nil. Default: nothing does.
 	Fault func() error
+	// AuditTrail reads the audit trail. Default: there is none.
+	AuditTrail AuditTrail
+	// LogLevel is the level of Logger. Default: it cannot be changed.
+	LogLevel *slog.LevelVar
 	// Boot serves /boot/. Default: not found.
 	Boot http.Handler
 	// Console serves all paths that are nothing else. Default: not found.

@@ -89,12 +89,12 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 	}
 	others := 0
 	for m := range snapshot.Members() {
-		if m.GetMetadata().GetName() != req.Name {
+		if m.GetMetadata().GetName() != req.Name && !m.GetNonVoting() {
 			others++
 		}
 	}
 	if others == 0 {
-		return nil, errs.New(errs.Conflict, "cannot remove the only member").WithHint("join another server first")
+		return nil, errs.New(errs.Conflict, "cannot remove the only member that votes").WithHint("join another voting server first")
 	}
 	version := snapshot.Version()
 	if snapshot.Member(req.Name) != nil {
@@ -126,6 +126,13 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 		version = written
 	}
 	return &provisionrv1.WriteResponse{Version: version}, nil
+}
+
+// RemoveMember removes a member under the same rules as the API call. It never abandons machines.
+func (a *Actor) RemoveMember(ctx context.Context, who *provisionrv1.Caller, name string) error {
+	ctx = auth.NewContext(ctx, &auth.Session{Caller: who})
+	_, err := (&clusterService{base: a.base}).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: name})
+	return err
 }
 
 // evictTries bounds how often the data key is exchanged because a secret was set meanwhile, which the new key would not open.

@@ -63,7 +63,7 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 		Metadata:    &provisionrv1.Metadata{Name: name, Labels: req.Member.Metadata.GetLabels()},
 		RaftAddress: req.Member.RaftAddress, ApiAddress: req.Member.ApiAddress, AgentAddress: req.Member.AgentAddress,
 		DnsAddress: req.Member.DnsAddress, SealingKey: req.Member.SealingKey, FeatureLevel: req.Member.FeatureLevel,
-		Version: req.Member.Version, NetworkHosts: req.Member.NetworkHosts, KeyFingerprint: fingerprint,
+		Version: req.Member.Version, NetworkHosts: req.Member.NetworkHosts, KeyFingerprint: fingerprint, NonVoting: req.Member.NonVoting,
 	}
 	put := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: member}}}
 	if _, err := s.Proposer.Do(ctx, caller, newID(), put); err != nil {

@@ -65,11 +65,11 @@ func (n *Node) TransferLocal(ctx context.Context, to string) error {
 		return n.notLeader()
 	}
 	if to == "" {
-		return n.changed(ctx, "hand over", r.LeadershipTransfer())
+		return n.awaitChange(ctx, "hand over", r.LeadershipTransfer())
 	}
-	for _, s := range r.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration() {
 		if string(s.ID) == to && s.Suffrage == raft.Voter {
-			return n.changed(ctx, "hand over to "+to, r.LeadershipTransferToServer(s.ID, s.Address))
+			return n.awaitChange(ctx, "hand over to "+to, r.LeadershipTransferToServer(s.ID, s.Address))
 		}
 	}
 	return errs.New(errs.NotFound, "there is no server %s that can lead", to).WithHint("`provisionr cluster members` shows all; a learner cannot lead yet")

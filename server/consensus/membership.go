@@ -14,11 +14,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Values of MemberStatus.Health.
 const (
-	// promoteInterval is how often the leader looks whether a new member has caught up.
-	promoteInterval = 250 * time.Millisecond
-	// promoteWithin is how many entries behind a new member gets its vote.
-	promoteWithin = 256
+	Alive       = "alive"
+	Unreachable = "unreachable"
+)
+
+const (
 	// statusTimeout bounds the question for a member's status.
 	statusTimeout = 2 * time.Second
 	// changeTimeout is how long Raft may take to accept a change of members.
@@ -54,7 +56,7 @@ func (n *Node) AddServerLocal(ctx context.Context, name, raftAddr string) error 
 		return errs.New(errs.Invalid, "a server needs a name and an address")
 	}
 	r := n.raft.Load()
-	for _, s := range r.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration() {
 		switch {
 		case string(s.ID) == name && string(s.Address) == raftAddr:
 			return nil
@@ -64,9 +66,9 @@ func (n *Node) AddServerLocal(ctx context.Context, name, raftAddr string) error 
 	}
 	if n.suffrage(name) == raft.Voter {
 		// A voter that moved keeps its vote.
-		return n.changed(ctx, "add server "+name, r.AddVoter(raft.ServerID(name), raft.ServerAddress(raftAddr), 0, changeTimeout))
+		return n.awaitChange(ctx, "add server "+name, r.AddVoter(raft.ServerID(name), raft.ServerAddress(raftAddr), 0, changeTimeout))
 	}
-	return n.changed(ctx, "add server "+name, r.AddNonvoter(raft.ServerID(name), raft.ServerAddress(raftAddr), 0, changeTimeout))
+	return n.awaitChange(ctx, "add server "+name, r.AddNonvoter(raft.ServerID(name), raft.ServerAddress(raftAddr), 0, changeTimeout))
 }
 
 // RemoveServerLocal removes a member as the leader.
@@ -81,55 +83,23 @@ func (n *Node) RemoveServerLocal(ctx context.Context, name string) error {
 	if name == n.config.Name && n.alone() {
 		return errs.New(errs.Conflict, "server %s is the only one", name)
 	}
-	return n.changed(ctx, "remove server "+name, r.RemoveServer(raft.ServerID(name), 0, changeTimeout))
+	return n.awaitChange(ctx, "remove server "+name, r.RemoveServer(raft.ServerID(name), 0, changeTimeout))
 }
 
 // Servers returns the names of the Raft configuration as far as this member knows it, with a vote or without one yet.
 func (n *Node) Servers() []string {
 	var names []string
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration() {
 		names = append(names, string(s.ID))
 	}
 	return names
 }
 
-func (n *Node) changed(ctx context.Context, what string, future raft.Future) error {
+func (n *Node) awaitChange(ctx context.Context, what string, future raft.Future) error {
 	if err := n.await(ctx, future); err != nil {
 		return raftError(what, err)
 	}
 	return nil
-}
-
-// promote gives new members their votes while this member leads.
-func (n *Node) promote() {
-	tick := time.NewTicker(promoteInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if !n.IsLeader() {
-			continue
-		}
-		r := n.raft.Load()
-		for _, s := range r.GetConfiguration().Configuration().Servers {
-			if s.Suffrage != raft.Nonvoter || !n.caughtUp(string(s.ID)) {
-				continue
-			}
-			if err := n.changed(n.ctx, "give server "+string(s.ID)+" a vote", r.AddVoter(s.ID, s.Address, 0, changeTimeout)); err != nil {
-				n.config.Logger.Warn("new member has no vote yet", "member", s.ID, "error", err)
-				continue
-			}
-			n.config.Logger.Info("new member has caught up and votes", "member", s.ID)
-		}
-	}
-}
-
-func (n *Node) caughtUp(name string) bool {
-	status, err := n.statusOf(n.ctx, name)
-	return err == nil && status.GetAppliedIndex()+promoteWithin >= n.config.Store.Read().Version().GetIndex()
 }
 
 func (n *Node) statusOf(ctx context.Context, name string) (*provisionrv1.MemberStatus, error) {
@@ -150,7 +120,7 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 	for m := range snapshot.Members() {
 		known[m.GetMetadata().GetName()] = m
 	}
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration() {
 		if known[string(s.ID)] == nil {
 			known[string(s.ID)] = &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: string(s.ID)}, RaftAddress: string(s.Address)}
 		}
@@ -166,7 +136,7 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 			if name == n.config.Name {
 				status = n.Status()
 			} else if status, err = n.statusOf(ctx, name); err != nil {
-				status = &provisionrv1.MemberStatus{Health: "unreachable"}
+				status = &provisionrv1.MemberStatus{Health: Unreachable}
 			}
 			// What this member knows of the configuration counts, not what each believes of itself.
 			status.Member, status.Leader, status.Voter = member, name == leader, n.suffrage(name) == raft.Voter

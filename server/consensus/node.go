@@ -100,7 +100,8 @@ func (n *Node) start() error {
 	r.RegisterObserver(observer)
 	n.background.Go(func() { n.leading.follow(notify, observed) })
 	n.background.Go(n.proposer.run)
-	n.background.Go(n.promote)
+	n.background.Go(n.manageVotes)
+	n.electSelfIfAlone()
 	return nil
 }
 
@@ -125,6 +126,7 @@ func (n *Node) Bootstrap() error {
 	if err != nil {
 		return raftError("bootstrap the cluster", err)
 	}
+	n.electSelfIfAlone()
 	return nil
 }
 
@@ -133,7 +135,7 @@ func (n *Node) Status() *provisionrv1.MemberStatus {
 	r := n.raft.Load()
 	snapshot := n.config.Store.Read()
 	status := &provisionrv1.MemberStatus{
-		Member: snapshot.Member(n.config.Name), Leader: n.IsLeader(), Health: "alive",
+		Member: snapshot.Member(n.config.Name), Leader: n.IsLeader(), Health: Alive,
 		AppliedIndex: snapshot.Version().GetIndex(), CommitIndex: r.CommitIndex(),
 	}
 	if status.Member == nil {
@@ -148,7 +150,7 @@ func (n *Node) Status() *provisionrv1.MemberStatus {
 
 // suffrage returns what a member is in the Raft configuration, or -1.
 func (n *Node) suffrage(name string) raft.ServerSuffrage {
-	for _, server := range n.raft.Load().GetConfiguration().Configuration().Servers {
+	for _, server := range n.configuration() {
 		if server.ID == raft.ServerID(name) {
 			return server.Suffrage
 		}

@@ -203,7 +203,7 @@ func (n *Node) canFollow() error {
 // alone reports whether this member is the only voter.
 func (n *Node) alone() bool {
 	voters := 0
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration() {
 		if s.Suffrage == raft.Voter {
 			voters++
 		}

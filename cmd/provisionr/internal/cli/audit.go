@@ -12,7 +12,7 @@ import (
 )
 
 func newAudit(o *options) *cobra.Command {
-	return group("audit", "Compare the cluster's records with reality", newAuditCloud(o))
+	return group("audit", "Show the audit trail, or compare the records with the providers", newAuditCloud(o), newAuditTrail(o))
 }
 
 func newAuditCloud(o *options) *cobra.Command {

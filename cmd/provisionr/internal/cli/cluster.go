@@ -15,7 +15,7 @@ import (
 
 func newCluster(o *options) *cobra.Command {
 	return group("cluster", "Look at and change the servers",
-		newClusterInfo(o), newClusterMembers(o), newJoinToken(o), newRemoveMember(o), newTransfer(o), newRotateAuthority(o), newSnapshot(o))
+		newClusterInfo(o), newClusterMembers(o), newJoinToken(o), newRemoveMember(o), newTransfer(o), newRotateAuthority(o), newSnapshot(o), newLogLevel(o))
 }
 
 func newClusterInfo(o *options) *cobra.Command {
@@ -77,8 +77,10 @@ func newClusterMembers(o *options) *cobra.Command {
 			v.items, _ = messages(r.Members, nil)
 			err = v.print(o.streams, f)
 			for _, m := range r.Members {
-				if m.GetFault() != "" && err == nil {
-					fmt.Fprintf(o.streams.Err, "%s: %s\n", m.GetMember().GetMetadata().GetName(), m.GetFault())
+				for _, problem := range []string{m.GetFault(), m.GetBackupError(), m.GetAuditError()} {
+					if problem != "" && err == nil {
+						fmt.Fprintf(o.streams.Err, "%s: %s\n", m.GetMember().GetMetadata().GetName(), problem)
+					}
 				}
 			}
 			return err
@@ -96,12 +98,14 @@ func memberView() view {
 		name: func(m proto.Message) string {
 			return m.(*provisionrv1.MemberStatus).GetMember().GetMetadata().GetName()
 		},
-		header: []string{"NAME", "ROLE", "HEALTH", "API", "INDEX", "AGENTS", "RAFT", "DNS", "VERSION", "CERTIFICATE"},
+		header: []string{"NAME", "ROLE", "HEALTH", "API", "INDEX", "AGENTS", "RAFT", "DNS", "VERSION", "CERTIFICATE", "BACKUP"},
 		row: rowOf(func(s *provisionrv1.MemberStatus) []any {
 			role := "follower"
 			switch {
 			case s.GetLeader():
 				role = "leader"
+			case !s.GetVoter() && s.GetMember().GetNonVoting():
+				role = "non-voter"
 			case !s.GetVoter():
 				role = "learner"
 			}
@@ -121,9 +125,13 @@ func memberView() view {
 					certificate.style = red
 				}
 			}
+			backup := cell{text: age(s.GetLastBackup())}
+			if s.GetBackupError() != "" {
+				backup = cell{backup.text + " (failing)", red}
+			}
 			m := s.GetMember()
 			return []any{m.GetMetadata().GetName(), role, health, m.GetApiAddress(), dec(s.GetAppliedIndex()), dec(s.GetSessions()),
-				m.GetRaftAddress(), orDash(m.GetDnsAddress()), orDash(m.GetVersion()), certificate}
+				m.GetRaftAddress(), orDash(m.GetDnsAddress()), orDash(m.GetVersion()), certificate, backup}
 		})}
 }
 
@@ -147,8 +155,9 @@ func newJoinToken(o *options) *cobra.Command {
 func newRemoveMember(o *options) *cobra.Command {
 	var yes, abandon bool
 	cmd := &cobra.Command{
-		Use:   "remove-member NAME",
-		Short: "Take a server out of the cluster for good",
+		Use:     "remove-member NAME",
+		Aliases: []string{"remove"},
+		Short:   "Take a server out of the cluster for good",
 		Long: `Take a server out of the cluster for good.
 
 Providers of kind local, qemu and sim run on one server, which alone can reach their machines. A server with such machines or

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv("REAL_PROVISIONR") != "":
 		s := cli.System()
-		os.Exit(cli.Main(cli.New(s, NewServer(s), NewDev(s)), s, os.Args[1:]))
+		os.Exit(cli.Main(NewRoot(s), s, os.Args[1:]))
 	case os.Getenv("PLAY_SERVER") == "":
 		os.Exit(m.Run())
 	case slices.Contains(os.Args, "join-token"):

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -97,12 +96,11 @@ func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
 		return f.runChildren(ctx, s, self)
 	}
 	member := f.member(1)
-	config, err := member.config(slog.New(slog.NewTextHandler(s.Err, nil)))
+	config, err := member.config(s)
 	if err != nil {
 		return err
 	}
 	config.Admin = func(c server.Credentials) error { return saveAdmin(f.file("admin"), f.name, f.api(), c, s) }
-	config.Progress = func(line string) { fmt.Fprintln(s.Out, line) }
 	var readyErr error
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -25,7 +25,7 @@ func TestOperationsNamesCommandsThatExist(t *testing.T) {
 			continue // it speaks of several
 		}
 		s := cli.Streams{In: strings.NewReader(""), Out: t.Output(), Err: t.Output()}
-		cmd, args, err := cli.New(s, NewServer(s), NewDev(s)).Find(strings.Fields(line[1])[1:])
+		cmd, args, err := NewRoot(s).Find(strings.Fields(line[1])[1:])
 		if err == nil {
 			err = cmd.ParseFlags(args)
 		}

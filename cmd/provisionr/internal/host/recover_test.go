@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -62,27 +63,33 @@ func (s *site) run(in string, args ...string) string {
 
 func (s *site) data(name string) string { return filepath.Join(s.dir, name) }
 
-// add starts a further server, which begins the cluster if it is the first, and else joins through another.
-func (s *site) add(name string) {
+// add starts one more server. The first creates the cluster and the others join it.
+func (s *site) add(name string, flags ...string) {
 	s.Helper()
 	p := &process{flags: []string{"--api-port", port(freePort(s.T)), "--agent-port", port(freePort(s.T)), "--member-port", port(freePort(s.T)), "--dns-port", port(freePort(s.T))}}
-	first := []string{"--bootstrap"}
+	command := []string{"cluster", "init"}
 	for _, other := range s.servers {
 		if other.Cmd != nil {
-			first = []string{"--join", strings.Fields(s.run("", "cluster", "join-token"))[0], "--join-address", "127.0.0.1:" + other.flags[1]}
+			command = []string{"cluster", "join", "127.0.0.1:" + other.flags[1], "--token", strings.Fields(s.run("", "cluster", "join-token"))[0]}
+			break
 		}
 	}
 	s.servers[name] = p
-	s.begin(name, "127.0.0.1", first...)
+	s.launch(command, name, "127.0.0.1", flags)
 	s.await(name, "serves")
 }
 
-// begin starts a server at an address.
-func (s *site) begin(name, address string, more ...string) {
+// begin restarts a server at an address.
+func (s *site) begin(name, address string, flags ...string) {
+	s.Helper()
+	s.launch([]string{"server"}, name, address, flags)
+}
+
+func (s *site) launch(command []string, name, address string, flags []string) {
 	s.Helper()
 	p := s.servers[name]
-	p.Cmd = s.command(append(append([]string{"server", "--name", name, "--data", s.data(name), "--advertise", address, "--listen", address, "--agent-dir", s.dir},
-		p.flags...), more...)...)
+	common := []string{"--name", name, "--data", s.data(name), "--advertise", address, "--listen", address, "--agent-dir", s.dir}
+	p.Cmd = s.command(slices.Concat(command, common, p.flags, flags)...)
 	p.Stderr = s.Output()
 	out, err := p.StdoutPipe()
 	if err == nil {
@@ -166,7 +173,7 @@ func TestMajorityIsGone(t *testing.T) {
 	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("lost is what s2, s3 had")) || !bytes.Contains(out, []byte("--yes")) {
 		t.Errorf("it does not ask: %v\n%s", err, out)
 	}
-	s.run("", "server", "recover", "--data", s.data("s1"), "--yes")
+	s.run("", "cluster", "recover", "--data", s.data("s1"), "--yes")
 	s.begin("s1", "127.0.0.1")
 	s.await("s1", "serves")
 	s.intact("one server is left")

@@ -1,13 +1,15 @@
 package host
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,12 +18,16 @@ import (
 	ports "github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/version"
 	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/notify"
 )
 
-const notifyUsage = "whom to tell when a change is halted or waits for a person: https://HOST/PATH for a webhook, or mailto:NAME@DOMAIN"
+const notifyUsage = "where to send warnings and notices of halted or waiting changes: https://HOST/PATH for a webhook, or mailto:NAME@DOMAIN"
 
-// serverFlags are the flags that `server` and `dev` share in meaning.
+// minRemoveDeadAfter is longer than a host normally takes to reboot.
+const minRemoveDeadAfter = 10 * time.Minute
+
+// serverFlags configure one server. `dev` fills them in itself.
 type serverFlags struct {
 	name, data, advertise, joinToken, joinAddress string
 	clusterName, domain, agentDir, cidr, cache    string
@@ -29,52 +35,75 @@ type serverFlags struct {
 	networkHosts                                  map[string]string
 	bootstrap, local                              bool
 	ports                                         server.Ports
-	dnsRate                                       int
+	dnsRate, auditDays                            int
+	nonVoting, holdFeatureLevel                   bool
+	removeDeadAfter                               time.Duration
+	backup                                        backup.Config
+	logLevel                                      string
 }
 
 // NewServer returns the command `server`.
 func NewServer(s cli.Streams) *cobra.Command {
-	var f serverFlags
-	cmd := &cobra.Command{
+	f := &serverFlags{}
+	cmd := f.register(&cobra.Command{
 		Use:   "server",
 		Short: "Run one member of a cluster",
 		Long: `Run one member of a cluster until it is stopped.
 
-The first member begins the cluster with --bootstrap, writes the credentials of its first administrator to DATA/admin and
-makes them the current context of the command line; every further one joins with --join and a token of "provisionr cluster join-token". Both flags are ignored
-once the data directory belongs to a cluster, so that one command line serves a unit file.`,
+The first member creates the cluster with --bootstrap. It writes the first administrator's credentials to DATA/admin and makes
+them the current context. Further members use --join with a token from "provisionr cluster join-token". Both flags are ignored
+once the data directory belongs to a cluster, so a unit file can keep them.`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := f.config(slog.New(slog.NewTextHandler(s.Err, nil)))
-			if err != nil {
-				return err
-			}
-			config.Admin = func(c server.Credentials) error {
-				return saveAdmin(filepath.Join(f.data, "admin"), f.clusterName, net.JoinHostPort(f.advertise, strconv.Itoa(int(f.ports.API))), c, s)
-			}
-			config.Progress = func(line string) { fmt.Fprintln(s.Out, line) }
-			served := false
-			config.Ready = func() {
-				fmt.Fprintf(s.Out, "member %s serves\n", f.name)
-				f.markReady(s)
-				served = true
-			}
-			err = serve(cmd.Context(), config)
-			if served {
-				// Only then is it this process's: another may run on the directory.
-				_ = os.Remove(f.readyFile())
-			}
-			return err
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), s) },
+	})
+	cmd.Flags().BoolVar(&f.bootstrap, "bootstrap", false, "create a cluster if the data directory holds none")
+	cmd.Flags().StringVar(&f.joinToken, "join", "", "token to join a cluster with (PROVISIONR_JOIN_TOKEN)")
+	cmd.Flags().StringVar(&f.joinAddress, "join-address", "", "HOST:PORT of a member's API to join through")
+	cmd.AddCommand(newRecover(s), newRestore(s), newOpenBackup(s), newMoved(s), newAdmin(s))
+	return cmd
+}
+
+// run runs the server until ctx ends.
+func (f *serverFlags) run(ctx context.Context, s cli.Streams) error {
+	if f.auditDays < 1 {
+		return errs.New(errs.Invalid, "--audit-days: %d is too short", f.auditDays).WithHint("give at least 1")
 	}
+	if f.removeDeadAfter != 0 && f.removeDeadAfter < minRemoveDeadAfter {
+		return errs.New(errs.Invalid, "--remove-dead-after: %s could remove a server that is only rebooting", f.removeDeadAfter).
+			WithHint("give at least %s", minRemoveDeadAfter)
+	}
+	f.joinToken = f.token()
+	config, err := f.config(s)
+	if err != nil {
+		return err
+	}
+	config.Admin = func(c server.Credentials) error {
+		return saveAdmin(filepath.Join(f.data, "admin"), f.clusterName, net.JoinHostPort(f.advertise, port(f.ports.API)), c, s)
+	}
+	served := false
+	config.Ready = func() {
+		fmt.Fprintf(s.Out, "member %s serves\n", f.name)
+		f.markReady(s)
+		served = true
+	}
+	err = serve(ctx, config)
+	if served {
+		// Otherwise the file may belong to another process that uses the directory.
+		_ = os.Remove(f.readyFile())
+	}
+	return err
+}
+
+// token returns the join token. The environment is not the flag's default because --help prints defaults.
+func (f *serverFlags) token() string { return cmp.Or(f.joinToken, os.Getenv("PROVISIONR_JOIN_TOKEN")) }
+
+// register adds the flags that all commands that run a server share.
+func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.name, "name", "", "name of this member, a DNS label (required)")
 	flags.StringVar(&f.data, "data", "/var/lib/provisionr", "data directory")
 	flags.StringVar(&f.advertise, "advertise", "", "host name or address by which everybody reaches this member (required)")
 	flags.StringSliceVar(&f.listen, "listen", nil, "addresses to listen on (default: all)")
-	flags.BoolVar(&f.bootstrap, "bootstrap", false, "begin a new cluster where the data directory holds none")
-	flags.StringVar(&f.joinToken, "join", os.Getenv("PROVISIONR_JOIN_TOKEN"), "token to join a cluster with (PROVISIONR_JOIN_TOKEN)")
-	flags.StringVar(&f.joinAddress, "join-address", "", "HOST:PORT of a member's API to join through")
 	flags.StringVar(&f.clusterName, "cluster", "provisionr", "name of a new cluster")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage+"; give it to all members")
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of a new cluster's default zone")
@@ -88,7 +117,15 @@ once the data directory belongs to a cluster, so that one command line serves a 
 	flags.Uint16Var(&f.ports.Member, "member-port", ports.Members, "port for the other members")
 	flags.Uint16Var(&f.ports.DNS, "dns-port", 53, "port of the DNS server")
 	flags.IntVar(&f.dnsRate, "dns-rate-limit", 1000, "DNS answers of one kind in a second to each /24 (IPv6 /56) outside the machines' networks")
-	cmd.AddCommand(newRecover(s), newRestore(s), newMoved(s), newAdmin(s))
+	flags.BoolVar(&f.nonVoting, "non-voting", false, "replicate the state and serve clients, but never vote or lead")
+	flags.BoolVar(&f.holdFeatureLevel, "hold-feature-level", false, "keep new features off after an upgrade, so that it can be rolled back")
+	flags.DurationVar(&f.removeDeadAfter, "remove-dead-after", 0, "remove members that are unreachable for this long; give it to all members (default: never)")
+	flags.StringVar(&f.backup.Destination, "backup-to", "", "write backups to this absolute path or s3://BUCKET[/PREFIX][?region=REGION&endpoint=URL]")
+	flags.StringArrayVar(&f.backup.Recipients, "backup-recipient", nil, "age public key to encrypt backups for; may be repeated")
+	flags.DurationVar(&f.backup.Interval, "backup-every", time.Hour, "time between backups")
+	flags.IntVar(&f.backup.Keep, "backup-keep", 168, "number of this server's backups to keep")
+	flags.IntVar(&f.auditDays, "audit-days", server.DefaultAuditDays, "number of days to keep the audit trail")
+	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	return cmd
 }
 
@@ -108,12 +145,21 @@ func (f *serverFlags) joined() bool {
 }
 
 // config turns flags into the configuration of a member.
-func (f *serverFlags) config(log *slog.Logger) (server.Config, error) {
+func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
+	level := new(slog.LevelVar)
 	c := server.Config{
 		Name: f.name, ClusterName: f.clusterName, Domain: f.domain, DataDir: f.data, Advertise: f.advertise,
 		Ports: f.ports, Bootstrap: f.bootstrap, JoinToken: f.joinToken, JoinAddress: f.joinAddress,
-		DNSRateLimit: f.dnsRate, NetworkHosts: f.networkHosts, AgentDir: f.agentDir, Version: version.Version, CacheDir: f.cache, Simulate: simulate, Logger: log,
-		Notify: f.notify,
+		DNSRateLimit: f.dnsRate, NetworkHosts: f.networkHosts, AgentDir: f.agentDir, Version: version.Version, CacheDir: f.cache, Simulate: simulate,
+		Notify: f.notify, NonVoting: f.nonVoting, HoldFeatureLevel: f.holdFeatureLevel, RemoveDeadAfter: f.removeDeadAfter, AuditDays: f.auditDays,
+		Logger: slog.New(slog.NewTextHandler(s.Err, &slog.HandlerOptions{Level: level})), LogLevel: level,
+		Progress: func(line string) { fmt.Fprintln(s.Out, line) },
+	}
+	if err := level.UnmarshalText([]byte(cmp.Or(f.logLevel, "info"))); err != nil {
+		return c, errs.New(errs.Invalid, "--log-level: %q is not a log level", f.logLevel).WithHint("use debug, info, warn or error")
+	}
+	if f.backup.Destination != "" || len(f.backup.Recipients) > 0 {
+		c.Backup = &f.backup
 	}
 	for _, target := range f.notify {
 		if _, err := notify.Parse(target); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/spec"
@@ -108,14 +109,16 @@ func (c *cluster) apply(manifest string) {
 	}
 }
 
-// until looks at the pools until each is in the state, which must come soon, and shows every look to seen.
+// until long-polls the pools until all are in the state, and passes each version of each pool to seen.
 func (c *cluster) until(state string, seen func(*provisionrv1.Pool)) {
 	c.t.Helper()
+	poll := &provisionrv1.ListPoolsRequest{Wait: durationpb.New(time.Second)}
 	for deadline := time.Now().Add(3 * time.Minute); ; {
-		r, err := c.pools.ListPools(c.t.Context(), &provisionrv1.ListPoolsRequest{})
+		r, err := c.pools.ListPools(c.t.Context(), poll)
 		if err != nil {
 			c.t.Fatal(err)
 		}
+		poll.Index = r.GetVersion().GetIndex()
 		others := 0
 		var last *provisionrv1.Pool
 		for _, p := range r.GetPools() {
@@ -136,7 +139,7 @@ func (c *cluster) until(state string, seen func(*provisionrv1.Pool)) {
 const cloud = `apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: cloud}
-spec: {sim: {owner: a}}
+spec: {sim: {owner: a, boot: 10ms, latency: 1ms, consistency: 10ms}}
 ---
 apiVersion: provisionr/v1
 kind: Network

@@ -15,7 +15,7 @@ import (
 // commandLine is provisionr itself.
 func commandLine(in io.Reader, out, talk io.Writer) *cobra.Command {
 	s := cli.Streams{In: in, Out: out, Err: talk}
-	return cli.New(s, host.NewServer(s), host.NewDev(s))
+	return host.NewRoot(s)
 }
 
 // commands adds a command and those below it: other names for it, how many arguments it takes, and flags with their type,

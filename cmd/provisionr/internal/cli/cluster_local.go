@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// eachServer calls the named servers, or all if none is named, one by one at their own API addresses. It continues after a
+// failure and returns all errors.
+func (c *client) eachServer(ctx context.Context, names []string, call func(name string, server provisionrv1.ClusterServiceClient) error) error {
+	r, err := c.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	all, addresses := len(names) == 0, map[string]string{}
+	for _, m := range r.GetMembers() {
+		name := m.GetMember().GetMetadata().GetName()
+		if addresses[name] = m.GetMember().GetApiAddress(); all {
+			names = append(names, name)
+		}
+	}
+	var failed []error
+	for _, name := range names {
+		if addresses[name] == "" {
+			failed = append(failed, errs.New(errs.NotFound, "there is no server %s", name).WithHint("`provisionr cluster members` lists the servers"))
+			continue
+		}
+		direct := *c.context
+		direct.Servers = []string{addresses[name]}
+		server, err := dial(&direct, contexts.Learned{CA: c.context.Learned().CA})
+		if err == nil {
+			err = errors.Join(server.explain(call(name, server.cluster)), server.conn.Close())
+		}
+		if err != nil {
+			failed = append(failed, fmt.Errorf("server %s: %w", name, err))
+		}
+	}
+	if err := errors.Join(failed...); err != nil {
+		return errs.New(errs.KindOf(err), "%w", err).WithHint("%s", errs.HintOf(err))
+	}
+	return nil
+}
+
+func newLogLevel(o *options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "log-level debug|info|warn|error [SERVER...]",
+		Short: "Change the log level of running servers",
+		Long:  "Change the log level of the named servers, or of all servers. A server returns to its --log-level when it restarts.",
+		Args:  cobra.MinimumNArgs(1),
+		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
+			return c.eachServer(ctx, args[1:], func(name string, server provisionrv1.ClusterServiceClient) error {
+				r, err := server.SetLogLevel(ctx, &provisionrv1.SetLogLevelRequest{Level: args[0]})
+				if err == nil {
+					fmt.Fprintf(o.streams.Out, "%s: log level %s (was %s)\n", name, args[0], r.GetPrevious())
+				}
+				return err
+			})
+		}),
+	}
+}
+
+func newAuditTrail(o *options) *cobra.Command {
+	var (
+		f       output
+		since   time.Duration
+		request provisionrv1.ListAuditRecordsRequest
+	)
+	cmd := &cobra.Command{
+		Use:   "trail [SERVER...]",
+		Short: "Show who changed what, and which calls were refused",
+		Long: `Show who changed what, and which calls were refused, oldest first.
+
+Each server records the calls that it answers. This command merges the records of the named servers, or of all servers. If a
+server cannot be reached, it prints the records of the others and exits with code 1.`,
+		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
+			if since > 0 {
+				request.Since = timestamppb.New(time.Now().Add(-since))
+			}
+			var records []*provisionrv1.AuditRecord
+			err := c.eachServer(ctx, args, func(_ string, server provisionrv1.ClusterServiceClient) error {
+				r, err := server.ListAuditRecords(ctx, &request)
+				records = append(records, r.GetRecords()...)
+				return err
+			})
+			if err != nil && len(records) == 0 {
+				return err
+			}
+			slices.SortStableFunc(records, func(a, b *provisionrv1.AuditRecord) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
+			v := auditRecordView()
+			v.items, _ = messages(records[max(0, len(records)-int(request.Limit)):], nil)
+			return errors.Join(v.print(o.streams, f), err)
+		}),
+	}
+	cmd.Flags().DurationVar(&since, "since", 0, "only calls within this time, such as 24h")
+	cmd.Flags().StringVar(&request.User, "user", "", "only calls by this user")
+	cmd.Flags().Uint32Var(&request.Limit, "limit", 100, "number of records to show, at most 10000")
+	f.register(cmd, "table", "wide", "json", "yaml")
+	return cmd
+}
+
+func auditRecordView() view {
+	return view{kind: "audit record", wide: 5,
+		header: []string{"TIME", "CALLER", "METHOD", "OUTCOME", "TARGET", "CREDENTIAL", "FROM", "SERVER"},
+		row: rowOf(func(r *provisionrv1.AuditRecord) []any {
+			return []any{r.GetTime().AsTime().Local().Format(time.DateTime), orDash(r.GetCaller().GetName()), path.Base(orDash(r.GetMethod())),
+				r.GetOutcome(), orDash(short(r.GetTarget(), 100)), orDash(r.GetCredential()), orDash(r.GetRemote()), r.GetServer()}
+		})}
+}

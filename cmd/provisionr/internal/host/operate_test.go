@@ -1,0 +1,66 @@
+package host
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+)
+
+// shows repeats a command until its output matches a pattern.
+func (s *site) shows(command, pattern string) {
+	s.Helper()
+	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+	defer cancel()
+	var out string
+	if await(ctx, nil, func() bool {
+		out = s.run("", strings.Fields(command)...)
+		return regexp.MustCompile(pattern).MatchString(out)
+	}) != nil {
+		s.Fatalf("provisionr %s does not show %s:\n%s", command, pattern, out)
+	}
+}
+
+// TestRebuildFromScheduledBackup loses everything except a backup, written by a non-voting server, and its key.
+func TestRebuildFromScheduledBackup(t *testing.T) {
+	s := newSite(t)
+	key, err := age.GenerateX25519Identity()
+	if err == nil {
+		err = os.WriteFile(s.data("key"), []byte(key.String()), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.add("s1")
+	s.run(someone, "apply", "--yes", "-f", "-")
+	s.add("s2", "--non-voting", "--backup-to", s.data("backups"), "--backup-recipient", key.Recipient().String())
+	s.shows("cluster members -o wide", `s2 +non-voter .* \d+s\n`)
+	s.killAll()
+
+	backups, err := filepath.Glob(s.data("backups/*.age"))
+	if len(backups) != 1 {
+		t.Fatalf("backups %q: %v", backups, err)
+	}
+	s.run("", "server", "open-backup", backups[0], "--key", s.data("key"), "--out", s.data("out"))
+	s.run("", "server", "restore", s.data("out/state.snapshot"), "--identity", s.data("out/identity"), "--data", s.data("new"), "--yes")
+	s.begin("s2", "127.0.0.1", "--data", s.data("new"))
+	s.await("s2", "serves")
+	s.intact("from a backup", "--server", "127.0.0.1:"+s.servers["s2"].flags[1])
+}
+
+// TestAuditTrailIgnoresLogLevel also checks that both commands reach every server.
+func TestAuditTrailIgnoresLogLevel(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.add("s2", "--non-voting", "--log-level", "warn")
+	s.shows("cluster log-level error", `s1: log level error \(was info\)\ns2: log level error \(was warn\)`)
+	s.run(someone, "apply", "--yes", "-f", "-", "--server", "127.0.0.1:"+s.servers["s2"].flags[1])
+	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
+	s.shows("audit trail --since 1h --user admin -o wide", `Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
+	s.shows("cluster remove s2 --yes", "removed s2")
+}

@@ -1,0 +1,53 @@
+package host
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server"
+)
+
+func newOpenBackup(s cli.Streams) *cobra.Command {
+	var keyFile, out string
+	cmd := &cobra.Command{
+		Use:   "open-backup FILE",
+		Short: "Decrypt and check a scheduled backup, and unpack it for a restore",
+		Long: `Decrypt a scheduled backup and check that its snapshot loads. This needs no cluster and changes none.
+
+With --out, the snapshot and the identity of the server are written to a new directory. Together they give full control of
+the cluster, so delete the directory after the restore.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			key, err := os.Open(keyFile)
+			if err != nil {
+				return errs.New(errs.NotFound, "cannot read the key file: %w", err).WithHint("give --key the file that age-keygen wrote")
+			}
+			defer key.Close()
+			backup, err := os.Open(args[0])
+			if err != nil {
+				return errs.New(errs.NotFound, "cannot read the backup: %w", err).WithHint("give a local file; download a backup from S3 first")
+			}
+			defer backup.Close()
+			cluster, taken, err := server.UnpackBackup(backup, key, out)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(s.Out, "intact backup of cluster %s (%s), taken %s\n", cluster.GetName(), cluster.GetId(), taken.Local().Format(time.DateTime))
+			if out != "" {
+				snapshot := filepath.Join(out, server.BackupSnapshot)
+				fmt.Fprintf(s.Out, "to roll back a running cluster: provisionr cluster snapshot restore %s\n", snapshot)
+				fmt.Fprintf(s.Out, "to rebuild a lost cluster:      provisionr server restore %s --identity %s\n", snapshot, filepath.Join(out, server.BackupIdentity))
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&keyFile, "key", "", "file with the age private key (required)")
+	cmd.Flags().StringVar(&out, "out", "", "new directory to unpack into (default: only check)")
+	return cmd
+}
