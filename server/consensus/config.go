@@ -44,7 +44,7 @@ type Config struct {
 	HeartbeatTimeout time.Duration
 	// ElectionTimeout is how long an election may take. Default: 500ms.
 	ElectionTimeout time.Duration
-	// LeaseTimeout is how long a leader that hears of no majority goes on. At most HeartbeatTimeout. Default: 250ms.
+	// LeaseTimeout is how long a leader that hears of no majority goes on. At most HeartbeatTimeout. Default: 500ms.
 	LeaseTimeout time.Duration
 	// SnapshotThreshold is after how many log entries a snapshot is taken; as many are kept behind it. Default: 8192.
 	SnapshotThreshold uint64
@@ -71,7 +71,7 @@ func (c *Config) check() error {
 	}
 	setDefault(&c.HeartbeatTimeout, 500*time.Millisecond)
 	setDefault(&c.ElectionTimeout, 500*time.Millisecond)
-	setDefault(&c.LeaseTimeout, 250*time.Millisecond)
+	setDefault(&c.LeaseTimeout, 500*time.Millisecond)
 	setDefault(&c.SnapshotThreshold, 8192)
 	setDefault(&c.SnapshotInterval, time.Minute)
 	setDefault(&c.MinFree, minFree)

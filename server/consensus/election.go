@@ -1,10 +1,70 @@
 package consensus
 
 import (
+	"context"
+	"errors"
+	"slices"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
+
+const (
+	// silenceCheck is how often a follower checks when it last heard from the leader.
+	silenceCheck = 50 * time.Millisecond
+	// probeStagger is the silence after which the first follower probes the leader. Each further follower waits that much
+	// longer, so that they do not split the vote.
+	probeStagger = 150 * time.Millisecond
+)
+
+// detectLeaderCrash starts an election as soon as a silent leader's host refuses connections, which means that the process is
+// gone. A leader that is merely slow or cut off gets Raft's full timeouts. It runs until the node closes.
+func (n *Node) detectLeaderCrash() {
+	r, tick := n.raft.Load(), time.NewTicker(silenceCheck)
+	defer tick.Stop()
+	// The leader is remembered because Raft forgets it when another follower campaigns, even in vain.
+	var leader raft.Server
+	var contact time.Time
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if latest := r.LastContact(); !latest.Equal(contact) {
+			contact = latest
+			leader.Address, leader.ID = r.LeaderWithID()
+		}
+		if leader.ID == "" || r.State() != raft.Follower || !n.probeIsDue(leader.ID, time.Since(contact)) {
+			continue
+		}
+		switch err := n.probe(leader); {
+		case err == nil:
+			leader = raft.Server{}
+		case errors.Is(err, syscall.ECONNREFUSED) && r.State() == raft.Follower && r.LastContact().Equal(contact):
+			n.config.Logger.Warn("the leader refuses connections; starting an election", "leader", leader.ID)
+			n.transport.campaign(n.ctx)
+			leader = raft.Server{}
+		}
+	}
+}
+
+func (n *Node) probeIsDue(leader raft.ServerID, silence time.Duration) bool {
+	followers := slices.DeleteFunc(n.voters(), func(s raft.Server) bool { return s.ID == leader })
+	rank := slices.IndexFunc(followers, func(s raft.Server) bool { return string(s.ID) == n.config.Name })
+	return rank >= 0 && silence >= time.Duration(rank+1)*probeStagger
+}
+
+func (n *Node) probe(s raft.Server) error {
+	ctx, cancel := context.WithTimeout(n.ctx, n.config.HeartbeatTimeout)
+	defer cancel()
+	conn, err := n.config.Dial(ctx, string(s.ID), string(s.Address))
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
 
 // setTimeouts changes Raft's heartbeat and election timeouts. When the heartbeat timeout is lowered, a follower checks at once
 // whether its leader is overdue, instead of waiting for its randomised timer.

@@ -112,13 +112,19 @@ func (n *Node) VerifyLeader(ctx context.Context) error {
 	if term == nil {
 		return n.notLeader()
 	}
-	if err := n.await(ctx, n.raft.Load().VerifyLeader()); err != nil {
-		return raftError("confirm leadership", err)
+	// Raft's own check also counts non-voters, and answers to heartbeats that were sent before this call.
+	for before := n.transport.sent.Load(); ; {
+		if err := n.await(ctx, n.raft.Load().VerifyLeader()); err != nil {
+			return raftError("confirm leadership", err)
+		}
+		confirmed := n.transport.confirmedAfter(before, n.config.Name, n.voters())
+		if term.Err() != nil {
+			return n.notLeader()
+		}
+		if confirmed {
+			return nil
+		}
 	}
-	if term.Err() != nil {
-		return n.notLeader()
-	}
-	return nil
 }
 
 func (n *Node) notLeader() *errs.Error {

@@ -13,20 +13,23 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// commitTimeout trades the idle traffic of the leader (at most one small message in so long to each follower) for the
-// time that a write through a follower takes.
+// commitTimeout is how often an idle leader tells its followers what is committed. It bounds how stale their DNS answers are.
 const commitTimeout = 10 * time.Millisecond
 
 // Node is one member of the Raft cluster.
 type Node struct {
 	config    Config
 	storage   *storage
-	transport *raft.NetworkTransport
+	transport *relay
 	raft      atomic.Pointer[raft.Raft]
-	proposer  *proposer
 	leading   *leading
 	restoring atomic.Bool
 	restores  atomic.Uint64
+
+	// proposer batches requests into log entries, and forwarder into calls to the leader.
+	proposer, forwarder *proposer
+	// Only the rounds of verifiedReads have the leader confirm that it still leads.
+	reads, verifiedReads readRounds
 
 	// ctx ends when the node closes. It bounds what Raft asks for without a context.
 	ctx        context.Context
@@ -60,14 +63,17 @@ func Open(c Config) (*Node, error) {
 
 func (n *Node) start() error {
 	c := n.config
-	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: &streams{Listener: c.Listener, node: n}, MaxPool: 3, Timeout: rpcTimeout, Logger: newLogger(c.Logger, "transport"),
+		// This turns pipelining off. In raft v1.7.3 a pipeline can deadlock when a follower rejects a request; replication to that
+		// follower and Shutdown then hang for ever.
+		MaxRPCsInFlight: 1,
 	})
+	n.transport = newRelay(network)
 	notify := make(chan bool)
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.Name)
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout
-	// Followers learn what is committed with the next entry, or after so long: whoever writes through one waits for it.
 	conf.CommitTimeout = min(commitTimeout, c.HeartbeatTimeout/4)
 	conf.SnapshotThreshold, conf.TrailingLogs, conf.SnapshotInterval = c.SnapshotThreshold, c.SnapshotThreshold, c.SnapshotInterval
 	conf.BatchApplyCh = true
@@ -76,7 +82,8 @@ func (n *Node) start() error {
 	conf.NoLegacyTelemetry = true
 
 	n.leading = newLeading(n)
-	n.proposer = newProposer(n)
+	n.proposer, n.forwarder = newProposer(n, n.appendEntry), newProposer(n, n.forward)
+	n.reads, n.verifiedReads = make(readRounds), make(readRounds)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
 	r, err := raft.NewRaft(conf, raftFSM{c.FSM, &n.restores}, n.storage.cache, n.storage.votes, n.storage.snapshots, n.transport)
@@ -99,7 +106,12 @@ func (n *Node) start() error {
 	})
 	r.RegisterObserver(observer)
 	n.background.Go(func() { n.leading.follow(notify, observed) })
+	n.background.Go(func() { n.transport.run(n.ctx, network.Consumer()) })
 	n.background.Go(n.proposer.run)
+	n.background.Go(n.forwarder.run)
+	n.background.Go(func() { n.serveReads(n.reads, false) })
+	n.background.Go(func() { n.serveReads(n.verifiedReads, true) })
+	n.background.Go(n.detectLeaderCrash)
 	n.background.Go(n.manageVotes)
 	n.electSelfIfAlone()
 	return nil

@@ -45,18 +45,12 @@ func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]f
 			r.Time = timestamppb.Now()
 		}
 	}
-	return toLeader(ctx, n, writeTimeout, "write",
-		func(ctx context.Context) ([]fsm.Result, error) { return n.proposer.submit(ctx, requests) },
-		func(ctx context.Context, leader memberv1.MemberServiceClient) ([]fsm.Result, error) {
-			resp, err := leader.Propose(ctx, &memberv1.ProposeRequest{Requests: requests})
-			if err != nil {
-				return nil, err
-			}
-			if len(resp.GetResults()) != len(requests) {
-				return nil, errs.New(errs.Internal, "the leader answered %d results for %d requests", len(resp.GetResults()), len(requests))
-			}
-			return resultsFrom(resp.GetResults()), nil
-		})
+	return untilAnswered(ctx, n, writeTimeout, "write", func(ctx context.Context) ([]fsm.Result, error) {
+		if n.Leader() == n.config.Name {
+			return n.proposer.submit(ctx, requests)
+		}
+		return n.forwarder.submit(ctx, requests)
+	})
 }
 
 // Do commits one command for a caller and waits until the local state has it. An empty request id is filled in. It
@@ -132,6 +126,11 @@ func resultsFrom(results []*memberv1.Result) []fsm.Result {
 func toLeader[T any](ctx context.Context, n *Node, timeout time.Duration, what string,
 	here func(context.Context) (T, error), there func(context.Context, memberv1.MemberServiceClient) (T, error),
 ) (T, error) {
+	return untilAnswered(ctx, n, timeout, what, func(ctx context.Context) (T, error) { return callLeader(ctx, n, here, there) })
+}
+
+// untilAnswered repeats an attempt, whenever a leader is known, for as long as it fails in a way that another leader might not.
+func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, what string, attempt func(context.Context) (T, error)) (T, error) {
 	var none T
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -143,7 +142,7 @@ func toLeader[T any](ctx context.Context, n *Node, timeout time.Duration, what s
 		_, changed := n.leading.now()
 		leader := n.Leader()
 		if leader != "" {
-			value, err := callLeader(ctx, n, leader, here, there)
+			value, err := attempt(ctx)
 			if err == nil {
 				return value, nil
 			}
@@ -201,20 +200,17 @@ func (n *Node) canFollow() error {
 }
 
 // alone reports whether this member is the only voter.
-func (n *Node) alone() bool {
-	voters := 0
-	for _, s := range n.configuration() {
-		if s.Suffrage == raft.Voter {
-			voters++
-		}
-	}
-	return voters <= 1
-}
+func (n *Node) alone() bool { return len(n.voters()) <= 1 }
 
-// callLeader makes one call at one leader and gives it up when another leads.
-func callLeader[T any](ctx context.Context, n *Node, leader string,
+// callLeader makes one call at the current leader and gives it up when another leads.
+func callLeader[T any](ctx context.Context, n *Node,
 	here func(context.Context) (T, error), there func(context.Context, memberv1.MemberServiceClient) (T, error),
 ) (T, error) {
+	var none T
+	leader := n.Leader()
+	if leader == "" {
+		return none, n.notLeader()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	watched := make(chan struct{})
 	defer func() { cancel(); <-watched }()
@@ -234,7 +230,6 @@ func callLeader[T any](ctx context.Context, n *Node, leader string,
 		}
 	}()
 	value, err := func() (T, error) {
-		var none T
 		if leader == n.config.Name {
 			return here(ctx)
 		}

@@ -43,19 +43,23 @@ type outcome struct {
 	err     error
 }
 
-// proposer batches what this member proposes as the leader.
+// pending waits for the results of a batch that is under way.
+type pending func() ([]fsm.Result, error)
+
+// proposer collects the requests of concurrent callers into batches.
 type proposer struct {
 	node   *Node
+	send   func([]*raftlogv1.Request) pending
 	queue  chan *proposal
 	queued atomic.Int64
 	slots  chan struct{}
 }
 
-func newProposer(n *Node) *proposer {
-	return &proposer{node: n, queue: make(chan *proposal, maxQueued), slots: make(chan struct{}, maxInFlight)}
+func newProposer(n *Node, send func([]*raftlogv1.Request) pending) *proposer {
+	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), slots: make(chan struct{}, maxInFlight)}
 }
 
-// submit commits the requests as the leader and returns their results. Its error is Raft's, or of a kind.
+// submit commits the requests and returns their results. Its error is Raft's, or of a kind.
 func (p *proposer) submit(ctx context.Context, requests []*raftlogv1.Request) ([]fsm.Result, error) {
 	mine := &proposal{ctx: ctx, requests: requests, done: make(chan outcome, 1)}
 	for _, r := range requests {
@@ -155,41 +159,45 @@ func (p *proposer) hold(ctx context.Context) (release func(), err error) {
 }
 
 func (p *proposer) commit(batch []*proposal) {
-	// A leader that cannot write gives up, for another to take over. Where there is none it leads on, so that reads do.
-	if full := p.node.storage.logs.full(); full != nil && p.node.alone() {
-		<-p.slots
-		answer(batch, nil, storageError{full})
-		return
-	}
-	entry := &raftlogv1.Entry{}
+	var requests []*raftlogv1.Request
 	for _, b := range batch {
-		entry.Requests = append(entry.Requests, b.requests...)
+		requests = append(requests, b.requests...)
 	}
-	data, err := proto.Marshal(entry)
-	if err != nil {
-		<-p.slots
-		answer(batch, nil, errs.New(errs.Invalid, "cannot encode the request: %w", err))
-		return
-	}
-	future := p.node.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: seal(data)}, enqueueTimeout)
+	wait := p.send(requests)
 	p.node.background.Go(func() {
-		err := p.node.await(p.node.ctx, future)
+		results, err := wait()
 		<-p.slots
-		if failed := p.node.storage.logs.failed.Load(); err != nil && !elsewhere(err) && failed != nil {
-			// Raft's cache of the log passes on the text of the error only.
-			err = storageError{failed}
-		}
-		if err != nil {
-			answer(batch, nil, err)
-			return
-		}
-		results, _ := future.Response().([]fsm.Result)
-		if len(results) != len(entry.Requests) {
-			// The FSM has stopped; another leader will answer.
-			err = raft.ErrRaftShutdown
-		}
 		answer(batch, results, err)
 	})
+}
+
+func failedWith(err error) pending { return func() ([]fsm.Result, error) { return nil, err } }
+
+// appendEntry puts requests into the log as one entry, if this member leads.
+func (n *Node) appendEntry(requests []*raftlogv1.Request) pending {
+	// A leader whose write fails steps down. The only voter must not, or reads would fail too.
+	if full := n.storage.logs.full(); full != nil && n.alone() {
+		return failedWith(storageError{full})
+	}
+	data, err := proto.Marshal(&raftlogv1.Entry{Requests: requests})
+	if err != nil {
+		return failedWith(errs.New(errs.Invalid, "cannot encode the request: %w", err))
+	}
+	future := n.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: seal(data)}, enqueueTimeout)
+	return func() ([]fsm.Result, error) {
+		if err := n.await(n.ctx, future); err != nil {
+			// Raft's log cache passes on only the text of a storage error.
+			if failed := n.storage.logs.failed.Load(); failed != nil && !elsewhere(err) {
+				err = storageError{failed}
+			}
+			return nil, err
+		}
+		results, _ := future.Response().([]fsm.Result)
+		if len(results) != len(requests) {
+			return nil, raft.ErrRaftShutdown // The FSM has stopped; another leader will answer.
+		}
+		return results, nil
+	}
 }
 
 func answer(batch []*proposal, results []fsm.Result, err error) {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -80,4 +81,8 @@ func (n *Node) caughtUp(name string) bool {
 // configuration returns the members in the latest Raft configuration that this member has.
 func (n *Node) configuration() []raft.Server {
 	return n.raft.Load().GetConfiguration().Configuration().Servers
+}
+
+func (n *Node) voters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(n.configuration()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }

@@ -91,6 +91,8 @@ func (c *consensus) ProposeLocal(ctx context.Context, requests []*raftlogv1.Requ
 	return []*memberv1.Result{{Version: &provisionrv1.Version{Index: 9}}}, nil
 }
 
+func (*consensus) Committed() *memberv1.LogPosition { return nil }
+
 func (*consensus) ReadIndexLocal(context.Context, bool) (uint64, error) {
 	return 0, errs.New(errs.Unavailable, "not the leader").WithHint("ask another")
 }

@@ -14,7 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Consensus does what the leader does for other members. Every method but Status is refused with Unavailable by a
+// Consensus does what the leader does for other members. Methods named Local are refused with Unavailable by a
 // member that does not lead: the caller finds the new leader itself.
 type Consensus interface {
 	ProposeLocal(ctx context.Context, requests []*raftlogv1.Request) ([]*memberv1.Result, error)
@@ -24,6 +24,7 @@ type Consensus interface {
 	TransferLocal(ctx context.Context, to string) error
 	RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Version, error)
 	Status() *provisionrv1.MemberStatus
+	Committed() *memberv1.LogPosition
 }
 
 // Sessions are the agents connected to this member. Unlike what callers of the API use, Exec, Verify and Ask reach only
@@ -64,7 +65,7 @@ func (s *Service) Propose(ctx context.Context, req *memberv1.ProposeRequest) (*m
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.ProposeResponse{Results: results}, nil
+	return &memberv1.ProposeResponse{Results: results, Committed: s.consensus.Committed()}, nil
 }
 
 // ReadIndex implements MemberService.
@@ -73,7 +74,7 @@ func (s *Service) ReadIndex(ctx context.Context, req *memberv1.ReadIndexRequest)
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.ReadIndexResponse{Index: index}, nil
+	return &memberv1.ReadIndexResponse{Index: index, Committed: s.consensus.Committed()}, nil
 }
 
 // AddServer implements MemberService.

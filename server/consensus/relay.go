@@ -1,0 +1,118 @@
+package consensus
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
+)
+
+// maxCommitNotices bounds the notices that wait for Raft. Further ones are dropped, which only costs a commitTimeout.
+const maxCommitNotices = 16
+
+// relay sits between Raft and its network transport. It adds what hashicorp/raft has no API for: telling a follower of a
+// commit, starting an election, and knowing which followers answered a recent request. See docs/adr/0011-raft-additions.md.
+type relay struct {
+	*raft.NetworkTransport
+	inbox   chan raft.RPC
+	commits chan *memberv1.LogPosition
+
+	// sent numbers the outgoing AppendEntries requests.
+	sent atomic.Uint64
+	mu   sync.Mutex
+	// accepted is the number of the newest request that each follower has accepted.
+	accepted map[raft.ServerID]uint64
+}
+
+func newRelay(network *raft.NetworkTransport) *relay {
+	return &relay{
+		NetworkTransport: network, inbox: make(chan raft.RPC), commits: make(chan *memberv1.LogPosition, maxCommitNotices),
+		accepted: map[raft.ServerID]uint64{},
+	}
+}
+
+// Consumer implements raft.Transport.
+func (r *relay) Consumer() <-chan raft.RPC { return r.inbox }
+
+// AppendEntries implements raft.Transport.
+func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	number := r.sent.Add(1)
+	err := r.NetworkTransport.AppendEntries(id, to, req, resp)
+	if err == nil && resp.Success {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.accepted[id] = max(r.accepted[id], number)
+	}
+	return err
+}
+
+// confirmedAfter reports whether a majority of the voters, counting the leader, has accepted a request with a higher number.
+func (r *relay) confirmedAfter(number uint64, leader string, voters []raft.Server) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	confirmed := 0
+	for _, s := range voters {
+		if string(s.ID) == leader || r.accepted[s.ID] > number {
+			confirmed++
+		}
+	}
+	return confirmed > len(voters)/2
+}
+
+// noteCommit passes on what the leader said is committed. Leaders of older releases say nothing.
+func (r *relay) noteCommit(p *memberv1.LogPosition) {
+	select {
+	case r.commits <- p:
+	default:
+	}
+}
+
+// run passes incoming requests to Raft until ctx ends. Once an entry that is known to be committed has arrived, it adds the
+// empty AppendEntries request that the leader would send after commitTimeout. Raft checks its index and term as usual.
+func (r *relay) run(ctx context.Context, incoming <-chan raft.RPC) {
+	var commit *memberv1.LogPosition
+	last := &raft.AppendEntriesRequest{}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case rpc := <-incoming:
+			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				last = req
+			}
+			r.deliver(ctx, rpc)
+		case p := <-r.commits:
+			if p.GetIndex() > commit.GetIndex() {
+				commit = p
+			}
+		}
+		arrived := commit.GetTerm() == last.Term && commit.GetIndex() <= last.PrevLogEntry+uint64(len(last.Entries))
+		if arrived && commit.GetIndex() > last.LeaderCommitIndex {
+			r.inject(ctx, &raft.AppendEntriesRequest{
+				RPCHeader: last.RPCHeader, Term: last.Term,
+				PrevLogEntry: commit.GetIndex(), PrevLogTerm: commit.GetTerm(), LeaderCommitIndex: commit.GetIndex(),
+			})
+			commit = nil
+		}
+	}
+}
+
+// campaign starts an election as a leadership transfer does, so that other members vote without waiting for their timeouts.
+func (r *relay) campaign(ctx context.Context) {
+	r.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}})
+}
+
+// inject gives Raft a request whose response nobody reads.
+func (r *relay) inject(ctx context.Context, request any) {
+	r.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+}
+
+func (r *relay) deliver(ctx context.Context, rpc raft.RPC) {
+	select {
+	case r.inbox <- rpc:
+	case <-ctx.Done():
+	}
+}
