@@ -50,6 +50,7 @@ type Door struct {
 	config Config
 	public map[string]bool
 	roles  map[string]provisionrv1.Role
+	chains verifiedChains
 }
 
 // New makes a Door. It fails if any method of the API lacks a role.
@@ -153,7 +154,7 @@ func (d *Door) Authenticate(r *http.Request) (*Session, error) {
 
 // certCaller verifies the chain although the TLS layer did: connections outlive certificates and authorities.
 func (d *Door) certCaller(chain []*x509.Certificate) (*provisionrv1.Caller, error) {
-	id, err := pki.Verify(chain, d.config.Roots(), d.config.Now(), x509.ExtKeyUsageClientAuth)
+	id, err := d.chains.verify(chain, d.config.Roots(), d.config.Now())
 	if err != nil {
 		return nil, err
 	}
