@@ -344,6 +344,9 @@ func TestRestoreOlderThanMember(t *testing.T) {
 	c.healthy("the first restore")
 	c.said("SnapshotRestored", "stay: c")
 	c.said("DataKeyWrapped", "for server c")
+	if testing.Short() {
+		return
+	}
 
 	c.lead("c")
 	c.healthy("the third member leads")

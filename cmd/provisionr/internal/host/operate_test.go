@@ -64,3 +64,20 @@ func TestAuditTrailIgnoresLogLevel(t *testing.T) {
 	s.shows("audit trail --since 1h --user admin -o wide", `Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
 	s.shows("cluster remove s2 --yes", "removed s2")
 }
+
+// TestRespondToTheft runs the commands of docs/operations.md that revoke access and rotate keys.
+func TestRespondToTheft(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(someone, "apply", "--yes", "-f", "-")
+	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
+	_, issued, _ := strings.Cut(s.run("", "audit", "trail"), "issued=certificate/")
+	serial, _, _ := strings.Cut(issued, "\n")
+	for _, command := range []string{
+		"user revoke-cert " + serial, "token create ci", "token delete ci", "delete user ann --yes",
+		"cluster rotate-authority --keep 24h --yes", "cluster rotate-authority ssh --keep 24h --yes",
+	} {
+		s.run("", strings.Fields(command)...)
+	}
+	s.shows("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
+}

@@ -166,7 +166,10 @@ spec: {size: 2, provider: cloud, network: cloud, os: {distribution: debian, rele
 // TestReadyIsTrue changes ready pools. What asks nothing of their machines leaves them ready; of a change that fails on them,
 // nobody is told that it is ready, not even for a moment.
 func TestReadyIsTrue(t *testing.T) {
-	const tries = 20
+	tries := 20
+	if testing.Short() {
+		tries = 4
+	}
 	c := startCluster(t)
 	pools := func(more string) (all string) {
 		for i := range tries {
