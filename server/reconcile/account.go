@@ -87,7 +87,7 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 		pages = time.Duration((p.machines + c.ListPage - 1) / c.ListPage)
 	}
 	out := pace{interval: max(t.ListInterval, pages*steadyPage), rest: max(listRest, pages*changingPage)}
-	if p.changing || len(t.unexplained) > 0 {
+	if p.changing || len(t.Unexplained) > 0 {
 		out.interval = max(t.ChangingInterval, pages*changingPage)
 	}
 	return out
@@ -122,7 +122,7 @@ func (t *term) follow(ctx context.Context, s *state.Snapshot) {
 		}
 	}
 	t.reconsider(s, all)
-	deleteIf(t.firewalls, func(pool string) bool {
+	deleteIf(t.Firewalls, func(pool string) bool {
 		if s.Pool(pool) != nil {
 			return false
 		}
@@ -136,8 +136,8 @@ func (t *term) follow(ctx context.Context, s *state.Snapshot) {
 // moved forgets what was there for a provider on its host before this one.
 func (t *term) moved(s *state.Snapshot, a *account, owner string) {
 	a.owner, a.listing = owner, Listing{}
-	deleteIf(t.ensured, func(name string) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
-	deleteIf(t.firewalls, func(pool string) bool { return state.ProviderName(s.Pool(pool)) == a.name })
+	deleteIf(t.Ensured, func(name string) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
+	deleteIf(t.Firewalls, func(pool string) bool { return state.ProviderName(s.Pool(pool)) == a.name })
 	nudge(a.kick)
 }
 
@@ -278,19 +278,19 @@ func (t *term) take(l *listed, err error) {
 		if m.GetSpec().GetProvider() != l.provider || m.GetStatus().GetPhase() == gone {
 			continue
 		}
-		if l.listing.running(id) {
-			delete(t.downSince, id)
-		} else if _, down := t.downSince[id]; !down {
-			t.downSince[id] = l.listing.Started
+		if known := t.Machine(id); l.listing.running(id) {
+			known.DownSince = time.Time{}
+		} else if known.DownSince.IsZero() {
+			known.DownSince = l.listing.Started
 		}
 	}
 	for id := range l.listing.Instances {
 		key := instanceKey(l.provider, id)
-		if _, known := t.unexplained[key]; !known && !explained(s.Machine(id)) {
-			t.unexplained[key] = l.listing.Started
+		if _, known := t.Unexplained[key]; !known && !explained(s.Machine(id)) {
+			t.Unexplained[key] = l.listing.Started
 		}
 	}
-	deleteIf(t.unexplained, func(key string) bool {
+	deleteIf(t.Unexplained, func(key string) bool {
 		name, id, _ := strings.Cut(key, "/")
 		_, listed := l.listing.Instances[id]
 		return name == l.provider && !listed

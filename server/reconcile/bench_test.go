@@ -44,8 +44,7 @@ func crowd(t testing.TB, change func(*provisionrv1.Machine)) reconcile.View {
 	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
 	tx.Put(&provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/8", Provider: "local"}})
 	view := reconcile.View{
-		Presence: map[string]reconcile.Presence{}, Ensured: map[string]uint64{"local": 1}, DownSince: map[string]time.Time{},
-		Unexplained: map[string]time.Time{}, DesiredHash: func(string) string { return "h" },
+		Memory: ensuredLocal(),
 	}
 	listing := reconcile.Listing{Known: true, Started: epoch, Instances: map[string]provider.Instance{}}
 	for p := range pools {

@@ -135,42 +135,42 @@ func (b *budget) generationOf(index uint32) uint64 {
 	return settled
 }
 
-// consider offers a machine that is up or was lost for replacement, if there is a reason to replace it.
-func (b *budget) consider(p *planner, m *provisionrv1.Machine) {
-	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	since := status.GetSince().AsTime()
-	why := p.outdated(b, m)
-	switch status.GetPhase() {
-	case failed:
-		// It served nobody: no budget is needed, the back-off is brake enough.
-		if why != "" || p.due(since.Add(b.retryAfter(m))) {
-			p.move(m, terminating, "replaced after a failure: "+status.GetReason(), time.Time{})
-		}
-	case unreachable:
-		listing := p.Listings[m.GetSpec().GetProvider()]
-		// What a person has had join, a person must replace: nobody else can.
-		if !b.safety.repair || listing.Capabilities.Adopted {
+// replaceFailed terminates a machine that never came up, once its back-off is over or it is outdated. It served nobody, so it
+// does not count against the budget.
+func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
+	if status := m.GetStatus(); p.outdated(b, m) != "" || p.due(status.GetSince().AsTime().Add(b.retryAfter(m))) {
+		p.move(m, terminating, "replaced after a failure: "+status.GetReason(), time.Time{})
+	}
+}
+
+// queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
+func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
+	if why := p.outdated(b, m); why != "" {
+		b.lost = append(b.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
+	}
+}
+
+// queueIfLost queues an unreachable machine for replacement: after safety.silentAfter if the provider confirms that it is down,
+// and after hardSilence times as long if it appears to run. Adopted machines are only replaced by hand.
+func (b *budget) queueIfLost(p *planner, m *provisionrv1.Machine) {
+	id, status, listing := m.GetMetadata().GetName(), m.GetStatus(), p.Listings[m.GetSpec().GetProvider()]
+	seen, known := p.Presence[id]
+	if !b.safety.repair || listing.Capabilities.Adopted || !known || seen.Connected {
+		return
+	}
+	silentFor := func(d time.Duration) bool { return p.due(seen.SilentSince.Add(d)) }
+	confirmedDown := listing.Known && !p.recall(id).DownSince.IsZero() && !listing.running(id) && listing.Started.After(status.GetSince().AsTime())
+	switch {
+	case !silentFor(b.safety.silentAfter):
+	case p.rebooting(m) && !deadBefore(m, seen):
+	case confirmedDown:
+		b.lost = append(b.lost, candidate{m, "the agent is silent and the provider says that it does not run", seen.SilentSince})
+	case !seen.Unsure && p.passed(status.GetDeadline()) && silentFor(hardSilence*b.safety.silentAfter):
+		if why := p.spared(b, m); why != "" {
+			p.say("RepairHeld", b.pool.GetMetadata().GetName(), nil, why)
 			return
 		}
-		seen, known := p.Presence[id]
-		if !known || seen.Connected || !p.due(seen.SilentSince.Add(b.safety.silentAfter)) || p.rebooting(m) && !deadBefore(m, seen) {
-			return
-		}
-		_, down := p.DownSince[id]
-		switch {
-		case listing.Known && down && !listing.running(id) && listing.Started.After(since):
-			b.lost = append(b.lost, candidate{m, "the agent is silent and the provider says that it does not run", seen.SilentSince})
-		case !seen.Unsure && p.passed(status.GetDeadline()) && p.due(seen.SilentSince.Add(hardSilence*b.safety.silentAfter)):
-			if why := p.spared(b, m); why != "" {
-				p.say("RepairHeld", b.pool.GetMetadata().GetName(), nil, why)
-				return
-			}
-			b.lost = append(b.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
-		}
-	case degraded:
-		if why != "" {
-			b.lost = append(b.lost, candidate{m, why, since})
-		}
+		b.lost = append(b.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
 	}
 }
 

@@ -135,14 +135,14 @@ func (b *budget) slotAsChanged(p *planner, index uint32) change.Slot {
 	case phase == degraded || phase == unreachable:
 		out.Failing, out.Since, out.Silent = cmp.Or(status.GetReason(), state.PhaseName(phase)), status.GetSince().AsTime(), phase == unreachable
 	case status.GetAgent().GetFailed():
-		out.Failing, out.Since = status.GetAgent().GetMessage(), p.Behind[id]
+		out.Failing, out.Since = status.GetAgent().GetMessage(), p.recall(id).BehindSince
 	case phase == ready && settled && p.behind(b, m):
 		if v, why := p.judge(b.of(p, m), m); v == unmet {
-			out.Failing, out.Since = why, later(p.Behind[id], status.GetAgent().GetReported().AsTime())
+			out.Failing, out.Since = why, later(p.recall(id).BehindSince, status.GetAgent().GetReported().AsTime())
 		}
 	}
 	if !out.Right {
-		out.Behind = p.Behind[id]
+		out.Behind = p.recall(id).BehindSince
 	}
 	return out
 }

@@ -48,7 +48,7 @@ func (p *planner) stay(m *provisionrv1.Machine, why string) {
 
 // hindered has a pending machine say why what must come before its launch fails.
 func (p *planner) hindered(m *provisionrv1.Machine, what string, a Action) {
-	if why := p.Hindered[a.Key()]; why != "" {
+	if why := p.Blocked[a.Key()]; why != "" {
 		p.stay(m, what+": "+why)
 	}
 }

@@ -129,7 +129,7 @@ func (c caller) prepare(ctx context.Context, a Action) (provider.Provider, error
 }
 
 // launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
-// verified: see View.LaunchEnded and planner.lastLaunch, which rely on it.
+// verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
 func (c caller) launch(ctx context.Context, a Action) result {
 	ctx, cancel := context.WithTimeout(ctx, LaunchTimeout)
 	defer cancel()

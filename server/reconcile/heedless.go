@@ -26,7 +26,7 @@ func (b *budget) heed(p *planner) {
 		if agent == nil || agent.GetTakesTurns() || !p.Presence[id].Connected || m.GetStatus().GetPhase() != ready {
 			continue
 		}
-		if asked, ok := p.Upgraded[id]; ok {
+		if asked := p.recall(id).Upgraded; !asked.IsZero() {
 			if p.due(asked.Add(upgradeGrace)) {
 				p.say("AgentOutdated", b.pool.GetMetadata().GetName(), m, "the agent of "+m.GetSpec().GetSlot()+
 					" is of an earlier release and could not be upgraded: it interrupts what it serves as soon as something changes; see `provisionr agents upgrade`")

@@ -115,7 +115,7 @@ func (p *planner) heir(b *budget, s *slot) {
 			p.move(m, terminating, "an heir whose agent is silent", time.Time{})
 		}
 	case failed:
-		b.consider(p, m)
+		b.replaceFailed(p, m)
 	default:
 		p.move(m, terminating, "an heir cannot be "+state.PhaseName(status.GetPhase()), time.Time{})
 	}

@@ -17,7 +17,7 @@ func (p *planner) duplicated(m *provisionrv1.Machine) bool {
 func (p *planner) prune(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	listing := p.Listings[m.GetSpec().GetProvider()]
-	if pruned, ok := p.Pruned[id]; ok && !listing.Started.After(pruned) {
+	if !listing.Started.After(p.recall(id).Pruned) {
 		return
 	}
 	keep := listing.Duplicates[id][0]
@@ -35,7 +35,7 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	if !listing.Known || !listed || !live(instance) || instance.ProviderID == "" || instance.ProviderID == status.GetProviderId() {
 		return
 	}
-	if pruned, ok := p.Pruned[id]; ok && !listing.Started.After(pruned) {
+	if !listing.Started.After(p.recall(id).Pruned) {
 		return
 	}
 	set := setPhase(m, status.GetPhase(), status.GetReason(), time.Time{})
@@ -49,8 +49,8 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 // refused says that the provider has made nothing for the machine's present launch attempt, and that nothing shows that it has
 // all the same: its answer may have been about a repetition of a call that acted.
 func (p *planner) refused(m *provisionrv1.Machine) bool {
-	attempt, ok := p.Refused[m.GetMetadata().GetName()]
-	return ok && attempt == m.GetStatus().GetAttempt() && !called(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
+	attempt := p.recall(m.GetMetadata().GetName()).Refused
+	return attempt != 0 && attempt == m.GetStatus().GetAttempt() && !called(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
 }
 
 // called says that a machine has called a server in its present launch attempt.

@@ -84,7 +84,7 @@ func (p *planner) hasLeft(b *budget, m *provisionrv1.Machine, since time.Time) (
 			}
 		}
 	}
-	if len(policy.GetBeforeLeaving()) == 0 || p.Left[id].After(since) || p.due(forgotten.Add(leaveWithin(policy))) {
+	if len(policy.GetBeforeLeaving()) == 0 || p.recall(id).Left.After(since) || p.due(forgotten.Add(leaveWithin(policy))) {
 		return true, false
 	}
 	return false, true

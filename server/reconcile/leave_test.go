@@ -75,7 +75,7 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 }
 
 func left(s *scene, at time.Time) *scene {
-	s.view.Left = map[string]time.Time{"m-web-1": at}
+	s.view.Machine("m-web-1").Left = at
 	return s
 }
 
@@ -94,7 +94,7 @@ func TestAgentsLearnTurns(t *testing.T) {
 		s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Proven: true})
 		s.view.AgentProgram = func(string) []byte { return []byte{1} }
 		if upgraded > 0 {
-			s.view.Upgraded = map[string]time.Time{"m-web-1": now.Add(-upgraded)}
+			s.view.Machine("m-web-1").Upgraded = now.Add(-upgraded)
 		}
 		return s.plan(t, now)
 	}

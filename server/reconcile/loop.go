@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -91,24 +92,16 @@ func New(c Config) (*Loop, error) {
 		c.Seed == nil || c.DesiredHash == nil || c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot make a reconcile loop: a required field of its configuration is missing")
 	}
-	c.ListInterval = orDefault(c.ListInterval, 10*time.Second)
-	c.ChangingInterval = orDefault(c.ChangingInterval, 2*time.Second)
-	c.ListTimeout = orDefault(c.ListTimeout, 30*time.Second)
-	c.Concurrency = orDefault(c.Concurrency, 16)
-	c.OrphanGrace = orDefault(c.OrphanGrace, DefaultOrphanGrace)
+	c.ListInterval = cmp.Or(c.ListInterval, 10*time.Second)
+	c.ChangingInterval = cmp.Or(c.ChangingInterval, 2*time.Second)
+	c.ListTimeout = cmp.Or(c.ListTimeout, 30*time.Second)
+	c.Concurrency = cmp.Or(c.Concurrency, 16)
+	c.OrphanGrace = cmp.Or(c.OrphanGrace, DefaultOrphanGrace)
 	if c.Hook == nil {
 		c.Hook = func(string) {}
 	}
 	caller := &provisionrv1.Caller{Name: c.Member, Kind: "server", Role: provisionrv1.Role_ROLE_ADMIN}
 	return &Loop{Config: c, caller: caller}, nil
-}
-
-func orDefault[T comparable](value, standard T) T {
-	var zero T
-	if value == zero {
-		return standard
-	}
-	return value
 }
 
 // Run reconciles whenever this member leads, until ctx ends.

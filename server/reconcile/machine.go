@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -65,7 +66,7 @@ func (p *planner) machine(b *budget, m *provisionrv1.Machine) {
 	case unreachable:
 		p.silent(b, m)
 	case failed:
-		b.consider(p, m)
+		b.replaceFailed(p, m)
 	}
 }
 
@@ -102,11 +103,7 @@ func (p *planner) begin(b *budget, m *provisionrv1.Machine) {
 		p.hindered(m, "the pool's firewall group cannot be made", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
 		return
 	}
-	limit := p.LaunchAhead
-	if limit == 0 {
-		limit = DefaultLaunchAhead
-	}
-	if p.ahead[name] >= limit {
+	if p.ahead[name] >= cmp.Or(p.LaunchAhead, DefaultLaunchAhead) {
 		return
 	}
 	if why := p.diskless(m); why != "" {
@@ -201,7 +198,7 @@ func (p *planner) comingUp(b *budget, m *provisionrv1.Machine) {
 		}
 	}
 	listing := p.Listings[m.GetSpec().GetProvider()]
-	if since, down := p.DownSince[id]; down && !state.Served(m) && listing.Known && !listing.Capabilities.Adopted && !listing.running(id) && !p.Presence[id].Connected &&
+	if since := p.recall(id).DownSince; !since.IsZero() && !state.Served(m) && listing.Known && !listing.Capabilities.Adopted && !listing.running(id) && !p.Presence[id].Connected &&
 		p.due(later(since, status.GetSince().AsTime()).Add(max(downFor, listing.Capabilities.SettleWindow))) {
 		p.fail(m, "the machine stopped while "+state.PhaseName(status.GetPhase()))
 		return
@@ -307,8 +304,8 @@ func (p *planner) serving(b *budget, m *provisionrv1.Machine) {
 		p.ready(b, m, "every assumption is proven again")
 	case phase == ready && v == proven && p.behind(b, m) && p.converged(m):
 		p.ready(b, m, allProven)
-	default:
-		b.consider(p, m)
+	case phase == degraded:
+		b.queueIfOutdated(p, m)
 	}
 }
 
@@ -317,7 +314,7 @@ func (p *planner) silent(b *budget, m *provisionrv1.Machine) {
 	if !p.Presence[m.GetMetadata().GetName()].Connected {
 		// A provider that does not answer could not confirm the end, and the machine may be on its way back with it.
 		if !p.tell(m) && p.Listings[m.GetSpec().GetProvider()].Known {
-			b.consider(p, m)
+			b.queueIfLost(p, m)
 		}
 		return
 	}
@@ -359,9 +356,9 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 		p.tell(m)
 		return
 	}
-	done, terminated := p.Terminated[id]
+	done := p.recall(id).Terminated
 	_, listed := listing.Instances[id]
-	if !terminated || listed && listing.Started.After(done) {
+	if done.IsZero() || listed && listing.Started.After(done) {
 		p.add(Action{Op: Terminate, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: status.GetProviderId()})
 		return
 	}
@@ -384,12 +381,12 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 // after the machine left launching, and none lasts longer than LaunchTimeout.
 func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
-	ended, own := p.LaunchEnded[m.GetMetadata().GetName()]
+	known := p.recall(m.GetMetadata().GetName())
 	switch answered := status.GetProviderId() != ""; {
-	case answered && (own || status.GetAttempt() <= 1):
+	case answered && (known.OwnLaunch || status.GetAttempt() <= 1):
 		return time.Time{}
-	case own:
-		return ended
+	case known.OwnLaunch:
+		return known.LaunchEnded
 	case answered:
 		// The calls of earlier attempts began before the last one was committed.
 		return status.GetLaunchedAt().AsTime().Add(LaunchTimeout)

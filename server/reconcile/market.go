@@ -113,11 +113,11 @@ func (k *market) reopen(providerName string) {
 	deleteIf(k.offers, func(pool string) bool { return strings.HasPrefix(k.offers[pool].from, providerName+"/") })
 }
 
-// keep drops the offers for pools that are no more.
-func (k *market) keep(exists func(pool string) bool) {
+// prune drops the offers of deleted pools and expired refusals.
+func (k *market) prune(deleted func(pool string) bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	deleteIf(k.offers, func(pool string) bool { return !exists(pool) })
+	deleteIf(k.offers, deleted)
 	now := time.Now()
 	deleteIf(k.cooling, func(key string) bool { return !k.cooling[key].until.After(now) })
 }

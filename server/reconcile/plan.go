@@ -13,17 +13,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Plan returns what to do next. It changes nothing, and an unchanged view gives the same actions again until they are
-// done: the caller drops those whose key is at work.
-func Plan(v View, now time.Time) []Action {
-	actions, _ := plan(v, now)
-	return actions
-}
-
-// plan also returns when the plan changes by the passing of time alone; zero means never.
-func plan(v View, now time.Time) ([]Action, time.Time) {
-	p := &planner{View: v, now: now,
-		tells: v.Snapshot.FeatureLevel() >= state.LevelProven, ahead: map[string]int{}, busy: map[string]bool{}, works: v.Snapshot.Works()}
+// Plan returns the actions to take now, and the time at which the plan changes even if the view does not (zero for never). It has
+// no side effects: the same view yields the same actions, and the caller skips those that are already in flight.
+func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
+	p := &planner{
+		View: v, now: now, tells: v.Snapshot.FeatureLevel() >= state.LevelProven,
+		ahead: map[string]int{}, busy: map[string]bool{}, works: v.Snapshot.Works(),
+	}
 	p.networks()
 	p.firewalls()
 	p.countAhead()
@@ -198,10 +194,7 @@ func (p *planner) room(pool *provisionrv1.Pool) bool {
 
 // orphans plans the end of instances that carry our tags and that no record explains.
 func (p *planner) orphans() {
-	grace := p.OrphanGrace
-	if grace == 0 {
-		grace = DefaultOrphanGrace
-	}
+	grace := cmp.Or(p.OrphanGrace, DefaultOrphanGrace)
 	whose := "that no record explains"
 	if p.Snapshot.Cluster().GetIncarnation() > 1 {
 		grace, whose = max(grace, RestoredGrace), "that no record explains, perhaps as it was made after the snapshot that was restored"

@@ -129,12 +129,12 @@ func TestPlanForClouds(t *testing.T) {
 		want  []string
 	}{
 		"refused takes the next choice": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = old }).
-			with(func(v *reconcile.View) { v.Refused["m-web-1"] = 1 }), []string{"begin m-web-1"}},
+			with(func(v *reconcile.View) { v.Machine("m-web-1").Refused = 1 }), []string{"begin m-web-1"}},
 		"another attempt was refused": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.Deadline = 2, timestamppb.New(now.Add(1))
-		}).with(func(v *reconcile.View) { v.Refused["m-web-1"] = 1 }), []string{"launch m-web-1"}},
+		}).with(func(v *reconcile.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
 		"refused and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, launching, nil).
-			with(func(v *reconcile.View) { v.Refused["m-web-1"] = 1 }), []string{"move m-web-1 to terminating: the pool has other hardware"}},
+			with(func(v *reconcile.View) { v.Machine("m-web-1").Refused = 1 }), []string{"move m-web-1 to terminating: the pool has other hardware"}},
 		"no more begin than launches keep up with": {newScene(3, nil).machine(1, pending, nil).machine(2, pending, nil).
 			machine(3, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
 			with(func(v *reconcile.View) { v.LaunchAhead = 2 }), []string{"launch m-web-3", "begin m-web-2"}},
@@ -168,7 +168,7 @@ func TestPlanForClouds(t *testing.T) {
 		"duplicates of an unrecorded instance": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(twice("m-web-1", "i-a", "i-b")),
 			[]string{"prune m-web-1 to i-a"}},
 		"pruned, old list": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven).local(twice("m-web-1", "i-a", "i-web-1")).
-			with(func(v *reconcile.View) { v.Pruned["m-web-1"] = now }), nil},
+			with(func(v *reconcile.View) { v.Machine("m-web-1").Pruned = now }), nil},
 		"duplicates of what is launching": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
 			local(twice("m-web-1", "i-a", "i-b")), []string{"launch m-web-1"}},
 
@@ -238,30 +238,32 @@ func TestPlanForClouds(t *testing.T) {
 		"heirs of a storm count with what is being replaced": {noticed(noticed(newScene(8, nil).machine(1, converging, nil).former(1, terminating, nil).machine(2, converging, nil).former(2, terminating, nil), 3, spot), 4, spot).
 			machine(5, ready, nil).machine(6, ready, nil).machine(7, ready, nil).machine(8, ready, nil).local(func(l *reconcile.Listing) { l.Started = now }).
 			with(func(v *reconcile.View) {
-				v.Terminated["m-web-1-heir"], v.Terminated["m-web-2-heir"] = now.Add(time.Second), now.Add(time.Second)
+				v.Machine("m-web-1-heir").Terminated, v.Machine("m-web-2-heir").Terminated = now.Add(time.Second), now.Add(time.Second)
 			}), []string{"create heir of web-3",
 			"say RepairHeld: the end of more machines is announced than max_unavailable (2) allows to replace at once: the others wait"}},
 
 		"refused, and yet there": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
-			with(func(v *reconcile.View) { v.Refused["m-web-1"] = 1 }).local(func(l *reconcile.Listing) {
+			with(func(v *reconcile.View) { v.Machine("m-web-1").Refused = 1 }).local(func(l *reconcile.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-late", State: provider.Running}
 		}), []string{"launch m-web-1"}},
 		"refused, and yet it calls": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
 			m.Status.Deadline, m.Status.BootStage = timestamppb.New(now.Add(1)), "started"
-		}).with(func(v *reconcile.View) { v.Refused["m-web-1"] = 1 }), []string{"launch m-web-1"}},
+		}).with(func(v *reconcile.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
 		"another instance is left": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(func(l *reconcile.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-kept", State: provider.Running}
 		}), []string{"identify m-web-1 as i-kept"}},
 		"another instance is left, old list": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(func(l *reconcile.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-a", State: provider.Running}
-		}).with(func(v *reconcile.View) { v.Pruned["m-web-1"] = now }), nil},
+		}).with(func(v *reconcile.View) { v.Machine("m-web-1").Pruned = now }), nil},
 
 		"attempts of another leader": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 2, timestamppb.New(now.Add(-9*time.Minute))
 		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)), nil},
 		"attempts of this leader": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 2, timestamppb.New(now.Add(-9*time.Minute))
-		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).with(func(v *reconcile.View) { v.LaunchEnded["m-web-1"] = epoch }),
+		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).with(func(v *reconcile.View) {
+			v.Machine("m-web-1").OwnLaunch, v.Machine("m-web-1").LaunchEnded = true, epoch
+		}),
 			[]string{"move m-web-1 to gone: "}},
 	} {
 		t.Run(name, func(t *testing.T) {

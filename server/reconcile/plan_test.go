@@ -33,12 +33,11 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	s := &scene{store: state.New()}
 	s.tx = s.store.Begin()
 	s.view = reconcile.View{
-		Listings: map[string]reconcile.Listing{"local": {Known: true, Started: epoch, Instances: map[string]provider.Instance{}}},
-		Presence: map[string]reconcile.Presence{}, Ensured: map[string]uint64{"local": 1}, DownSince: map[string]time.Time{},
-		Unexplained: map[string]time.Time{}, LaunchEnded: map[string]time.Time{}, Terminated: map[string]time.Time{},
-		Refused: map[string]uint32{}, Pruned: map[string]time.Time{}, Unauthorized: map[string]string{},
-		Firewalls: map[string]reconcile.EnsuredFirewall{}, Groups: map[string]reconcile.Groups{},
-		DesiredHash: func(string) string { return "h" },
+		Listings:     map[string]reconcile.Listing{"local": {Known: true, Started: epoch, Instances: map[string]provider.Instance{}}},
+		Memory:       ensuredLocal(),
+		Unauthorized: map[string]string{},
+		Groups:       map[string]reconcile.Groups{},
+		DesiredHash:  func(string) string { return "h" },
 	}
 	s.tx.Put(&provisionrv1.Network{
 		Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Provider: "local"},
@@ -121,7 +120,8 @@ func (s *scene) plan(t *testing.T, now time.Time) []string {
 	}
 	s.view.Snapshot = s.store.Read()
 	var out []string
-	for _, a := range reconcile.Plan(s.view, now) {
+	actions, _ := reconcile.Plan(s.view, now)
+	for _, a := range actions {
 		out = append(out, a.String())
 	}
 	return out
@@ -137,7 +137,7 @@ func (s *scene) silent(index uint32, since time.Time) *scene {
 func (s *scene) down(index uint32) *scene {
 	id := fmt.Sprintf("m-web-%d", index)
 	delete(s.view.Listings["local"].Instances, id)
-	s.view.DownSince[id] = epoch.Add(time.Minute)
+	s.view.Machine(id).DownSince = epoch.Add(time.Minute)
 	return s.listed(epoch.Add(9 * time.Minute))
 }
 
@@ -338,7 +338,7 @@ func TestDeadlinesOfARestore(t *testing.T) {
 }
 
 func (s *scene) terminated(index uint32, at time.Time) *scene {
-	s.view.Terminated[fmt.Sprintf("m-web-%d", index)] = at
+	s.view.Machine(fmt.Sprintf("m-web-%d", index)).Terminated = at
 	return s
 }
 
@@ -405,8 +405,8 @@ func TestPlanProperties(t *testing.T) {
 }
 
 func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int, phaseOf map[string]provisionrv1.Phase, indexOf map[string]uint32) {
-	actions := reconcile.Plan(s.view, now)
-	again := reconcile.Plan(s.view, now)
+	actions, _ := reconcile.Plan(s.view, now)
+	again, _ := reconcile.Plan(s.view, now)
 	if !slices.EqualFunc(actions, again, func(a, b reconcile.Action) bool { return a.String() == b.String() }) {
 		t.Fatalf("two plans of one view differ: %v and %v", actions, again)
 	}
@@ -459,4 +459,11 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 	if served > 0 && size-ready+served > limit {
 		t.Fatalf("%d of %d ready machines are taken away: more than %d are unready then: %v", served, ready, limit, actions)
 	}
+}
+
+// ensuredLocal is the memory of a leader that has set up the network local.
+func ensuredLocal() reconcile.Memory {
+	m := reconcile.NewMemory()
+	m.Ensured["local"] = 1
+	return m
 }

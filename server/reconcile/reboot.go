@@ -55,11 +55,7 @@ func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	if b.leaves(p) && !p.left(b, m, r.GetSince().AsTime()) {
 		return
 	}
-	next := r.GetSince().AsTime().Add(askGrace)
-	if asked, ok := p.Asked[id]; ok {
-		next = later(next, asked.Add(askAgain))
-	}
-	if p.due(next) {
+	if p.due(later(r.GetSince().AsTime().Add(askGrace), p.recall(id).RebootAsked.Add(askAgain))) {
 		p.add(Action{Op: Reboot, Machine: id, BootID: r.GetBootId(), Reason: r.GetReason()})
 	}
 }

@@ -105,7 +105,7 @@ func TestAskedAgainOnlyAfterAWhile(t *testing.T) {
 		mustBoot(m)
 		m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(-time.Minute)), Deadline: timestamppb.New(now.Add(time.Minute))}
 	})
-	s.view.Asked = map[string]time.Time{"m-web-1": now.Add(-10 * time.Second)}
+	s.view.Machine("m-web-1").RebootAsked = now.Add(-10 * time.Second)
 	if got := s.plan(t, now); got != nil {
 		t.Errorf("asked again after ten seconds: %q", got)
 	}

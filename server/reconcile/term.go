@@ -2,12 +2,10 @@ package reconcile
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -30,6 +28,7 @@ const (
 // term is one leadership: its goroutine run owns all that it remembers. Workers only see what they are given.
 type term struct {
 	*Loop
+	Memory
 	workers sync.WaitGroup
 	market  *market
 	// results is read whenever the term does not plan; its senders give up when the term ends.
@@ -39,25 +38,10 @@ type term struct {
 	inFlight map[string]work
 	retries  map[string]retry
 	said     map[string]time.Time
-	presence map[string]Presence
 	// observed is when presence was last looked at.
-	observed    time.Time
-	ensured     map[string]uint64
-	hindered    map[string]string
-	launchEnded map[string]time.Time
-	refused     map[string]uint32
-	pruned      map[string]time.Time
-	firewalls   map[string]EnsuredFirewall
-	terminated  map[string]time.Time
-	asked       map[string]time.Time
-	behind      map[string]time.Time
-	left        map[string]time.Time
-	upgraded    map[string]time.Time
-	health      map[string]change.Health
+	observed time.Time
 	// demands are those of the last plan, by provider.
-	demands     map[string]demand
-	downSince   map[string]time.Time
-	unexplained map[string]time.Time
+	demands map[string]demand
 	// pendingEvents are to be recorded with the next plan.
 	pendingEvents []*provisionrv1.Event
 }
@@ -75,33 +59,10 @@ type retry struct {
 	at       time.Time
 }
 
-// result is what came of an action or a list.
-type result struct {
-	action  Action
-	listing *listed
-	groups  *grouped
-	at      time.Time
-	err     error
-	// refused says that the provider has definitely made nothing, and that another choice may be taken.
-	refused bool
-	// stale says that what was ensured and offered for the pool does not hold any more.
-	stale string
-	// generation of the network that was ensured, as committed.
-	generation uint64
-	// health is what a pool's checks said.
-	health *change.Health
-	// event to record.
-	event *provisionrv1.Event
-}
-
 func newTerm(l *Loop) *term {
 	return &term{
-		Loop: l, results: make(chan result, maxInFlight+16), accounts: map[string]*account{}, inFlight: map[string]work{},
-		retries: map[string]retry{}, said: map[string]time.Time{}, presence: map[string]Presence{}, ensured: map[string]uint64{},
-		launchEnded: map[string]time.Time{}, terminated: map[string]time.Time{}, refused: map[string]uint32{},
-		hindered: map[string]string{}, pruned: map[string]time.Time{}, firewalls: map[string]EnsuredFirewall{}, market: newMarket(),
-		asked: map[string]time.Time{}, behind: map[string]time.Time{},
-		left: map[string]time.Time{}, upgraded: map[string]time.Time{}, health: map[string]change.Health{}, downSince: map[string]time.Time{}, unexplained: map[string]time.Time{},
+		Loop: l, Memory: NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16),
+		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, said: map[string]time.Time{},
 	}
 }
 
@@ -119,8 +80,10 @@ func (t *term) run(ctx context.Context) error {
 		start := time.Now()
 		snapshot := t.Store.Read()
 		t.follow(ctx, snapshot)
-		t.observe(snapshot, start)
-		actions, wake := plan(t.view(snapshot), start)
+		t.trackProgress(snapshot, start)
+		t.trackPresence(snapshot, start)
+		t.forgetDeleted(snapshot)
+		actions, wake := Plan(t.view(snapshot), start)
 		for _, e := range t.pendingEvents {
 			actions = append(actions, Action{Op: Say, Event: e})
 		}
@@ -147,10 +110,10 @@ func (t *term) run(ctx context.Context) error {
 		case <-sessions:
 		case <-timer.C:
 		case r := <-t.results:
-			t.settle(r)
+			t.recordResult(r)
 		}
 		for len(t.results) > 0 {
-			t.settle(<-t.results)
+			t.recordResult(<-t.results)
 		}
 	}
 }
@@ -166,7 +129,7 @@ func (t *term) pause(ctx context.Context, timer *time.Timer, d time.Duration) (s
 		case <-timer.C:
 			return settled, true
 		case r := <-t.results:
-			t.settle(r)
+			t.recordResult(r)
 			settled = true
 		}
 	}
@@ -185,78 +148,8 @@ func (t *term) view(s *state.Snapshot) View {
 		}
 	}
 	return View{
-		Snapshot: s, Listings: listings, Presence: t.presence, Ensured: t.ensured, DownSince: t.downSince,
-		Unexplained: t.unexplained, LaunchEnded: t.launchEnded, Terminated: t.terminated, OrphanGrace: t.OrphanGrace,
-		Refused: t.refused, Hindered: t.hindered, Pruned: t.pruned, Unauthorized: unauthorized, Firewalls: t.firewalls, Groups: groups,
-		Asked: t.asked, Behind: t.behind, Health: t.health, Left: t.left, Upgraded: t.upgraded, AgentProgram: t.AgentProgram, Unanswered: unanswered,
-		LaunchAhead: 4 * t.Concurrency,
+		Snapshot: s, Memory: t.Memory, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
+		AgentProgram: t.AgentProgram, LaunchAhead: 4 * t.Concurrency, OrphanGrace: t.OrphanGrace,
 		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
-	}
-}
-
-// observe keeps the clocks of silence, and forgets what is about machines that are no more.
-func (t *term) observe(s *state.Snapshot, now time.Time) {
-	connected, complete := t.Sessions.Connected()
-	pools := map[string]*provisionrv1.Pool{}
-	for m := range s.Machines() {
-		id, name := m.GetMetadata().GetName(), m.GetSpec().GetPool()
-		if pools[name] == nil {
-			pools[name] = s.Pool(name)
-		}
-		if agent := m.GetStatus().GetAgent(); agent.GetConverged() && m.GetStatus().GetProvenGeneration() == state.Wanted(pools[name], m) {
-			delete(t.behind, id)
-		} else if t.behind[id].IsZero() {
-			t.behind[id] = now
-		}
-		if !m.GetStatus().GetSessionSeen() || m.GetStatus().GetPhase() == gone {
-			delete(t.presence, id)
-			continue
-		}
-		seen := t.presence[id]
-		switch {
-		case connected[id]:
-			seen = Presence{Connected: true, Returned: seen.Returned}
-			if m.GetStatus().GetPhase() == unreachable {
-				seen.Returned = now
-			}
-		case seen.SilentSince.IsZero():
-			seen = Presence{SilentSince: now, Unsure: !complete, Returned: seen.Returned}
-		default:
-			seen.Unsure = !complete
-		}
-		t.presence[id] = seen
-	}
-	outlast(s, t.presence, t.observed, now)
-	t.observed = now
-	forget := func(id string) bool { return !explained(s.Machine(id)) }
-	deleteIf(t.presence, forget)
-	deleteIf(t.launchEnded, forget)
-	deleteIf(t.terminated, forget)
-	deleteIf(t.refused, forget)
-	deleteIf(t.asked, func(id string) bool { return s.Machine(id).GetStatus().GetReboot() == nil })
-	deleteIf(t.pruned, forget)
-	deleteIf(t.behind, forget)
-	deleteIf(t.left, forget)
-	deleteIf(t.upgraded, forget)
-	deleteIf(t.health, func(pool string) bool { return s.Pool(pool) == nil })
-	t.market.keep(func(pool string) bool { return s.Pool(pool) != nil })
-	deleteIf(t.downSince, forget)
-	deleteIf(t.unexplained, func(key string) bool {
-		name, id, _ := strings.Cut(key, "/")
-		return !forget(id) || t.accounts[name] == nil
-	})
-	deleteIf(t.hindered, func(key string) bool {
-		kind, name, _ := strings.Cut(key, "/")
-		_, pool, _ := strings.Cut(name, "/")
-		return kind == "machine" && forget(name) || kind == "network" && s.Network(name) == nil || kind == "firewall" && s.Pool(pool) == nil
-	})
-	deleteIf(t.ensured, func(name string) bool { return s.Network(name) == nil })
-}
-
-func deleteIf[V any](m map[string]V, drop func(string) bool) {
-	for k := range m {
-		if drop(k) {
-			delete(m, k)
-		}
 	}
 }

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"time"
 
-	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -12,46 +11,15 @@ import (
 type View struct {
 	// Snapshot is the committed state.
 	Snapshot *state.Snapshot
+	Memory
 	// Listings are the newest lists, by provider name. A provider without one is unknown.
 	Listings map[string]Listing
-	// Presence is what this leader itself has seen of agents, by machine id. A machine without one is unknown.
-	Presence map[string]Presence
-	// Ensured has the generation of each network that the provider has made usable during this leadership.
-	Ensured map[string]uint64
-	// DownSince says since when, without a break, complete lists have shown a machine as absent or not running.
-	DownSince map[string]time.Time
-	// Unexplained says since when, without a break, complete lists have shown an instance that no record explains, by
-	// provider name, slash and machine id.
-	Unexplained map[string]time.Time
-	// LaunchEnded says when the last launch call returned that may have acted: zero where the provider has refused each attempt at
-	// its first call. It holds only machines whose every launch this leader itself committed: no other leader's call can be in flight.
-	LaunchEnded map[string]time.Time
-	// Refused has the launch attempt of each machine that the provider has definitely refused: nothing was made.
-	Refused map[string]uint32
-	// Pruned says when this leader's last successful Prune returned, by machine id.
-	Pruned map[string]time.Time
-	// Hindered says why machines cannot be launched yet, by the key of the action that fails: for their network, their pool's firewall
-	// group, or an offer.
-	Hindered map[string]string
 	// Unauthorized says why a provider cannot be listed with the credentials that it is called with, by provider name.
 	Unauthorized map[string]string
 	// Unanswered are the providers that do not answer, by name.
 	Unanswered map[string]Unanswered
-	// Firewalls are the firewall groups that this leader has made, by pool.
-	Firewalls map[string]EnsuredFirewall
 	// Groups are the newest lists of firewall groups, by provider name.
 	Groups map[string]Groups
-	// Terminated says when this leader's last successful Terminate returned, by machine id.
-	Terminated map[string]time.Time
-	// Asked says when this leader last asked a machine to boot again.
-	Asked map[string]time.Time
-	// Behind says since when this leader has seen that a machine is not what it is to be.
-	Behind map[string]time.Time
-	// Health is what the checks of pools said last, by pool.
-	Health map[string]change.Health
-	// Left says when this leader's call returned that ran a machine's command before it goes, Upgraded when an agent was asked to
-	// upgrade itself.
-	Left, Upgraded map[string]time.Time
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil. Nil has none upgraded.
 	AgentProgram func(goarch string) []byte
 	// DesiredHash returns the hash of the desired state that a machine's agent would be given now.

@@ -1,0 +1,142 @@
+package reconcile
+
+import (
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Memory is what one leader has observed and done during its term. It is not replicated: a new leader starts with an empty one,
+// which can delay or repeat an action but never makes one unsafe.
+type Memory struct {
+	// Machines is keyed by machine id.
+	Machines map[string]*MachineMemory
+	// Presence is the connection state of agents, by machine id. A machine without an entry is unknown.
+	Presence map[string]Presence
+	// Ensured is the generation of each network that its provider has set up.
+	Ensured map[string]uint64
+	// Firewalls are the firewall groups that have been set up, by pool.
+	Firewalls map[string]EnsuredFirewall
+	// Health is the latest result of each pool's checks.
+	Health map[string]change.Health
+	// Unexplained is since when complete lists have shown an instance that has no record, by PROVIDER/MACHINE.
+	Unexplained map[string]time.Time
+	// Blocked holds the errors that keep machines from launching, by the [Action.Key] of the failing Ensure, EnsureFirewall or Begin.
+	Blocked map[string]string
+}
+
+// MachineMemory is the part of [Memory] that concerns one machine. A zero time means that the event has not happened.
+type MachineMemory struct {
+	// DownSince is since when every complete list has shown the machine as absent or not running.
+	DownSince time.Time
+	// BehindSince is since when the machine has differed from its desired state.
+	BehindSince time.Time
+	// OwnLaunch is set if this leader committed every launch attempt, so that no call of another leader can be in flight.
+	// LaunchEnded is then when the last call that may have created an instance returned.
+	OwnLaunch   bool
+	LaunchEnded time.Time
+	// Refused is the launch attempt that the provider refused without creating anything, or 0.
+	Refused uint32
+	// When each of these actions last succeeded: Prune, Terminate, Reboot, Leave, UpgradeAgent.
+	Pruned, Terminated, RebootAsked, Left, Upgraded time.Time
+}
+
+// NewMemory returns an empty Memory.
+func NewMemory() Memory {
+	return Memory{
+		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, Ensured: map[string]uint64{},
+		Firewalls: map[string]EnsuredFirewall{}, Health: map[string]change.Health{}, Unexplained: map[string]time.Time{},
+		Blocked: map[string]string{},
+	}
+}
+
+// Machine returns a machine's entry for writing, and adds it if it is missing.
+func (m *Memory) Machine(id string) *MachineMemory {
+	if m.Machines[id] == nil {
+		m.Machines[id] = &MachineMemory{}
+	}
+	return m.Machines[id]
+}
+
+// recall returns a copy of a machine's entry, or the zero value.
+func (m *Memory) recall(id string) MachineMemory {
+	if known := m.Machines[id]; known != nil {
+		return *known
+	}
+	return MachineMemory{}
+}
+
+// trackProgress starts and stops the clocks of machines that differ from their desired state.
+func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
+	for pool := range s.Pools() {
+		for m := range s.MachinesOf(pool.GetMetadata().GetName()) {
+			if !explained(m) {
+				continue
+			}
+			status, known := m.GetStatus(), t.Machine(m.GetMetadata().GetName())
+			if status.GetAgent().GetConverged() && status.GetProvenGeneration() == state.Wanted(pool, m) {
+				known.BehindSince = time.Time{}
+			} else if known.BehindSince.IsZero() {
+				known.BehindSince = now
+			}
+			if status.GetReboot() == nil {
+				known.RebootAsked = time.Time{}
+			}
+		}
+	}
+}
+
+// trackPresence records which agents are connected, and since when the others have been silent.
+func (t *term) trackPresence(s *state.Snapshot, now time.Time) {
+	connected, complete := t.Sessions.Connected()
+	for m := range s.Machines() {
+		id := m.GetMetadata().GetName()
+		if !m.GetStatus().GetSessionSeen() || m.GetStatus().GetPhase() == gone {
+			delete(t.Presence, id)
+			continue
+		}
+		seen := t.Presence[id]
+		switch {
+		case connected[id]:
+			seen = Presence{Connected: true, Returned: seen.Returned}
+			if m.GetStatus().GetPhase() == unreachable {
+				seen.Returned = now
+			}
+		case seen.SilentSince.IsZero():
+			seen = Presence{SilentSince: now, Unsure: !complete, Returned: seen.Returned}
+		default:
+			seen.Unsure = !complete
+		}
+		t.Presence[id] = seen
+	}
+	outlast(s, t.Presence, t.observed, now)
+	t.observed = now
+}
+
+// forgetDeleted drops what is remembered of machines, pools, networks and providers that no longer exist.
+func (t *term) forgetDeleted(s *state.Snapshot) {
+	noMachine := func(id string) bool { return !explained(s.Machine(id)) }
+	noPool := func(name string) bool { return s.Pool(name) == nil }
+	noNetwork := func(name string) bool { return s.Network(name) == nil }
+	deleteIf(t.Machines, noMachine)
+	deleteIf(t.Presence, noMachine)
+	deleteIf(t.Health, noPool)
+	deleteIf(t.Ensured, noNetwork)
+	t.market.prune(noPool)
+	deleteIf(t.Unexplained, func(key string) bool {
+		name, id, _ := strings.Cut(key, "/")
+		return !noMachine(id) || t.accounts[name] == nil
+	})
+	deleteIf(t.Blocked, func(key string) bool {
+		kind, name, _ := strings.Cut(key, "/")
+		_, pool, _ := strings.Cut(name, "/")
+		return kind == "machine" && noMachine(name) || kind == "network" && noNetwork(name) || kind == "firewall" && noPool(pool)
+	})
+}
+
+func deleteIf[V any](m map[string]V, drop func(string) bool) {
+	maps.DeleteFunc(m, func(key string, _ V) bool { return drop(key) })
+}

@@ -1,0 +1,194 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/provider"
+)
+
+// result is what came of an action or a list.
+type result struct {
+	action  Action
+	listing *listed
+	groups  *grouped
+	at      time.Time
+	err     error
+	// refused says that the provider has definitely made nothing, and that another choice may be taken.
+	refused bool
+	// stale says that what was ensured and offered for the pool does not hold any more.
+	stale string
+	// generation of the network that was ensured, as committed.
+	generation uint64
+	// health is what a pool's checks said.
+	health *change.Health
+	// event to record.
+	event *provisionrv1.Event
+}
+
+// recordResult updates the term with the outcome of a list or an action.
+func (t *term) recordResult(r result) {
+	switch {
+	case r.listing != nil:
+		t.take(r.listing, r.err)
+		return
+	case r.groups != nil:
+		t.takeGroups(r.groups, r.err)
+		return
+	}
+	delete(t.inFlight, r.action.Key())
+	t.hinder(r.action, r.err)
+	if r.action.Op == Launch {
+		t.recordLaunch(r)
+	}
+	t.updateAccount(r)
+	if r.err != nil {
+		t.scheduleRetry(r)
+		return
+	}
+	delete(t.retries, r.action.retryKey())
+	t.recordSuccess(r)
+}
+
+// recordLaunch notes the end of a launch call, successful or not.
+func (t *term) recordLaunch(r result) {
+	known := t.Machine(r.action.Machine)
+	// Only a refusal of the first call proves that nothing was created: an earlier call that failed may have had an effect.
+	if firstCall := t.retries[r.action.retryKey()].failures == 0; !(r.refused && firstCall) {
+		known.LaunchEnded = r.at
+	}
+	if r.refused {
+		known.Refused = r.action.Attempt
+	}
+	if r.stale != "" {
+		t.market.forget(r.stale)
+		delete(t.Firewalls, r.stale)
+	}
+}
+
+// recordSuccess remembers the effects of an action that the replicated state does not show.
+func (t *term) recordSuccess(r result) {
+	switch a := r.action; a.Op {
+	case Begin:
+		known := t.Machine(a.Machine)
+		known.Refused = 0
+		// Before a later attempt, another leader may have made a call that is still in flight.
+		if a.Attempt == 1 {
+			known.OwnLaunch, known.LaunchEnded = true, time.Time{}
+		}
+	case Terminate:
+		t.Machine(a.Machine).Terminated = r.at
+	case Prune:
+		t.Machine(a.Machine).Pruned = r.at
+	case Leave:
+		t.Machine(a.Machine).Left = r.at
+	case UpgradeAgent:
+		t.Machine(a.Machine).Upgraded = r.at
+	case Reboot:
+		if !a.Later {
+			t.Machine(a.Machine).RebootAsked = r.at
+		}
+	case Ensure:
+		t.Ensured[a.Network] = r.generation
+	case Examine:
+		t.Health[a.Pool] = *r.health
+	case EnsureFirewall:
+		done := *a.Ensured
+		done.At = r.at
+		if t.Firewalls[a.Pool].UID != done.UID {
+			t.market.forget(a.Pool) // the offer may name an earlier group
+		}
+		t.Firewalls[a.Pool] = done
+	case DeleteFirewall:
+		delete(t.Firewalls, a.Pool)
+	}
+}
+
+// updateAccount refreshes the lists that an action made stale, and pauses a provider that throttles or rejects the credentials.
+func (t *term) updateAccount(r result) {
+	account := t.accounts[r.action.Provider]
+	if account == nil {
+		return
+	}
+	t.authorized(account, r.action.Op, r.err)
+	switch r.action.Op {
+	case Launch, Terminate, Reap, Prune:
+		nudge(account.kick)
+	case DeleteFirewall:
+		account.groups = Groups{}
+		nudge(account.regroup)
+	}
+	if kind := provider.KindOf(r.err); kind == provider.RateLimited || kind == provider.Unauthorized {
+		account.pausedUntil = r.at.Add(max(provider.AfterOf(r.err), time.Second))
+	}
+}
+
+// scheduleRetry backs off a failed action. Only its first failure becomes an event.
+func (t *term) scheduleRetry(r result) {
+	a, key := r.action, r.action.retryKey()
+	failures := t.retries[key].failures + 1
+	base, limit := retryBounds(r.err)
+	wait := max(provider.AfterOf(r.err), backoff(failures, base, limit))
+	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
+	if r.event != nil && failures == 1 {
+		t.retain(r.event)
+	}
+	if errs.Is(r.err, errs.Conflict) || errs.Is(r.err, errs.NotFound) || errors.Is(r.err, context.Canceled) {
+		// The state changed after the plan was made; the next plan takes that into account.
+		t.Logger.Debug("action refused", "action", a.String(), "error", r.err)
+		return
+	}
+	t.Logger.Warn("action failed", "action", a.String(), "error", r.err, "failures", failures, "retry_in", wait)
+}
+
+// retryBounds are the first and the longest wait after an error.
+func retryBounds(err error) (base, limit time.Duration) {
+	switch provider.KindOf(err) {
+	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
+		return 15 * time.Second, 5 * time.Minute
+	case provider.RateLimited:
+		return 5 * time.Second, time.Minute
+	}
+	return 200 * time.Millisecond, 30 * time.Second
+}
+
+// toldAfter is how many times in a row a provider must fail to say what it offers before a machine tells it: some seconds.
+const toldAfter = 5
+
+// hinder keeps why machines cannot be launched yet, for them to tell. An error that comes of the moment does not take the place of
+// another: its words may differ each time.
+func (t *term) hinder(a Action, err error) {
+	if a.Op != Ensure && a.Op != EnsureFirewall && a.Op != Begin {
+		return
+	}
+	key := a.Key()
+	_, known := t.Blocked[key]
+	switch {
+	case err == nil, a.Op == Begin && lasting(err): // then the machine has its reason already
+		delete(t.Blocked, key)
+	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == Begin && t.retries[a.retryKey()].failures < toldAfter:
+	default:
+		t.Blocked[key] = err.Error()
+	}
+}
+
+// lasting reports whether an error says what is wrong, and not only that something is.
+func lasting(err error) bool {
+	switch errs.KindOf(err) {
+	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
+		return true
+	}
+	kind := provider.KindOf(err)
+	return kind != provider.Unknown && kind != provider.RateLimited
+}
+
+// retain has an event recorded with the next plan.
+func (t *term) retain(e *provisionrv1.Event) {
+	if len(t.pendingEvents) < maxProposals {
+		t.pendingEvents = append(t.pendingEvents, e)
+	}
+}
