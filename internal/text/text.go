@@ -3,12 +3,16 @@ package text
 
 import "strings"
 
-// Clip cuts a text to so many bytes, at a character, and makes it valid UTF-8, which it may not be where a program's words are in it:
-// the encoding of messages refuses anything else.
+// Head returns at most the first n bytes of s, ending at a character boundary. Invalid bytes become U+FFFD.
+func Head(s string, n int) string {
+	s = strings.ToValidUTF8(s, "\uFFFD")
+	return strings.ToValidUTF8(s[:min(len(s), n)], "")
+}
+
+// Clip shortens s to most bytes for display, marking a cut with "...". Invalid bytes become "?".
 func Clip(s string, most int) string {
 	const more = "..."
 	if len(s) > most {
-		// What is cut within a character ends before it.
 		s = strings.ToValidUTF8(s[:most-len(more)], "") + more
 	}
 	return strings.ToValidUTF8(s, "?")

@@ -11,3 +11,11 @@ func TestClip(t *testing.T) {
 		}
 	}
 }
+
+func TestHead(t *testing.T) {
+	for text, want := range map[string]string{"abcd": "abcd", "abcde": "abcd", "abcö": "abc", "aböü": "abö", "a\xff": "a\uFFFD", "ab\xff": "ab"} {
+		if got := Head(text, 4); got != want {
+			t.Errorf("%q: %q, want %q", text, got, want)
+		}
+	}
+}

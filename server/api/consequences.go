@@ -140,10 +140,7 @@ func disksOf(m *provisionrv1.Machine) string {
 // onlySize returns the specification with another size; all else is shared.
 func onlySize(s *provisionrv1.PoolSpec, size uint32) *provisionrv1.PoolSpec {
 	out := &provisionrv1.PoolSpec{}
-	// share fails for different types only.
-	if err := share(out, s); err != nil {
-		return s
-	}
+	state.ShareFields(out, s)
 	out.Size = size
 	return out
 }

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // loopback is a grpc.ClientConnInterface whose server is in the same process: the gateway calls the services through
@@ -52,11 +52,11 @@ func (l *loopback) Invoke(ctx context.Context, name string, args, reply any, _ .
 	if !ok {
 		return errs.New(errs.Unsupported, "cannot call %s: no such method", name)
 	}
-	resp, err := m.desc.Handler(m.impl, ctx, func(into any) error { return share(into, args) }, l.chain.unary)
+	resp, err := m.desc.Handler(m.impl, ctx, func(into any) error { return pass(into, args) }, l.chain.unary)
 	if err != nil {
 		return err
 	}
-	return share(reply, resp)
+	return pass(reply, resp)
 }
 
 // NewStream calls a method that answers with a stream; streams from the client have no REST form.
@@ -78,19 +78,14 @@ func (l *loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name strin
 	return p, nil
 }
 
-// share makes to another view of what from holds: top-level fields are copied, what they point to is shared.
-// Both sides only read from then on.
-func share(to, from any) error {
+// pass hands a message from one end of a call to the other without a deep copy. Both ends only read it afterwards.
+func pass(to, from any) error {
 	dst, okTo := to.(proto.Message)
 	src, okFrom := from.(proto.Message)
 	if !okTo || !okFrom || dst.ProtoReflect().Descriptor() != src.ProtoReflect().Descriptor() {
 		return errs.New(errs.Internal, "cannot pass %T as %T", from, to)
 	}
-	into := dst.ProtoReflect()
-	src.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		into.Set(f, v)
-		return true
-	})
+	state.ShareFields(dst, src)
 	return nil
 }
 
@@ -137,7 +132,7 @@ func (p *pipe) SendMsg(m any) error {
 func (p *pipe) RecvMsg(m any) error {
 	select {
 	case got := <-p.messages:
-		return share(m, got)
+		return pass(m, got)
 	case <-p.done:
 		if p.err == nil {
 			return io.EOF
@@ -170,7 +165,7 @@ func (s *pipeServer) RecvMsg(m any) error {
 		if !ok {
 			return io.EOF
 		}
-		return share(m, got)
+		return pass(m, got)
 	case <-s.p.ctx.Done():
 		return s.p.ctx.Err()
 	}

@@ -2,12 +2,12 @@ package fsm
 
 import (
 	"strings"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -187,17 +187,8 @@ const (
 	maxConsole = 16384
 )
 
-// clip cuts text to at most n bytes at a character, and makes it valid UTF-8, which the log and the wire demand.
-func clip(s string, n int) string {
-	s = valid(s)
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
-}
+// clip bounds text that enters the state. Its result is replicated, so changing it needs a feature level.
+func clip(s string, n int) string { return text.Head(s, n) }
 
 func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 

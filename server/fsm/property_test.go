@@ -305,7 +305,7 @@ func fillField(random *rand.Rand, m protoreflect.Message, f protoreflect.FieldDe
 	case f.IsMap():
 		value := m.NewField(f)
 		if f.MapValue().Kind() == protoreflect.StringKind {
-			value.Map().Set(protoreflect.ValueOfString(text(random)).MapKey(), protoreflect.ValueOfString(text(random)))
+			value.Map().Set(protoreflect.ValueOfString(randomText(random)).MapKey(), protoreflect.ValueOfString(randomText(random)))
 		}
 		m.Set(f, value)
 	case f.IsList():
@@ -328,7 +328,7 @@ func fillField(random *rand.Rand, m protoreflect.Message, f protoreflect.FieldDe
 func scalar(random *rand.Rand, f protoreflect.FieldDescriptor) protoreflect.Value {
 	switch f.Kind() {
 	case protoreflect.StringKind:
-		return protoreflect.ValueOfString(text(random))
+		return protoreflect.ValueOfString(randomText(random))
 	case protoreflect.BytesKind:
 		return protoreflect.ValueOfBytes(make([]byte, random.IntN(40)))
 	case protoreflect.BoolKind:
@@ -349,8 +349,8 @@ func scalar(random *rand.Rand, f protoreflect.FieldDescriptor) protoreflect.Valu
 	return f.Default()
 }
 
-// text is often a name that exists, sometimes none that may.
-func text(random *rand.Rand) string {
+// randomText is often a name that exists, sometimes none that may.
+func randomText(random *rand.Rand) string {
 	words := []string{"a", "a-1", "m-1", "m-2", "local", "default", "admin", "pools", "machines", "10.88.0.3", "10.90.0.0/24", "ff00::/8",
 		"example.org", "", "-", "a\x00b", "\u00e9", "x.y..z", "provisionr.internal", "active"}
 	return words[random.IntN(len(words))]

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"iter"
 	"net/netip"
+	"strings"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -170,4 +171,10 @@ type Capabilities struct {
 	Grouped bool
 	// ListPage is how many instances one call of the provider's API lists. Zero: listing costs nothing.
 	ListPage int
+}
+
+// ConsoleTail returns at most the last n bytes of console output as valid UTF-8.
+func ConsoleTail(console string, n int) string {
+	console = strings.ToValidUTF8(console, "\uFFFD")
+	return strings.ToValidUTF8(console[max(0, len(console)-n):], "")
 }

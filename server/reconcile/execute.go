@@ -278,11 +278,7 @@ func (c caller) console(ctx context.Context, a Action) string {
 	if err != nil {
 		return "no console: " + err.Error()
 	}
-	text = strings.ToValidUTF8(text, "?")
-	if len(text) > maxConsole {
-		text = strings.ToValidUTF8(text[len(text)-maxConsole:], "")
-	}
-	return text
+	return provider.ConsoleTail(text, maxConsole)
 }
 
 // newMachineID returns m- and 80 random bits in lower-case base32.

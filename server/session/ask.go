@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -56,7 +57,7 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 		return nil, errs.New(errs.Canceled, "the session of %s ended before it had answered", s.slot)
 	case answer := <-x.answer:
 		if answer.GetError() != "" {
-			return nil, errs.New(errs.Conflict, "%s: %s", s.slot, cut(answer.GetError(), maxText))
+			return nil, errs.New(errs.Conflict, "%s: %s", s.slot, text.Head(answer.GetError(), maxText))
 		}
 		return answer, nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
@@ -99,7 +100,7 @@ func (h *Hub) reachPort(ctx context.Context, address string, port uint32) *agent
 	defer cancel()
 	conn, err := h.cfg.Dial(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
 	if err != nil {
-		r.Error = cut(err.Error(), maxText)
+		r.Error = text.Head(err.Error(), maxText)
 		return r
 	}
 	defer conn.Close()
@@ -109,7 +110,7 @@ func (h *Hub) reachPort(ctx context.Context, address string, port uint32) *agent
 	// Ending ctx ends the read.
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	if r.Greeting, err = greeting(conn); err != nil {
-		r.Error = cut("no greeting: "+err.Error(), maxText)
+		r.Error = text.Head("no greeting: "+err.Error(), maxText)
 	}
 	return r
 }
@@ -117,7 +118,7 @@ func (h *Hub) reachPort(ctx context.Context, address string, port uint32) *agent
 // greeting reads the first line. One that is longer than the bound is cut there.
 func greeting(from io.Reader) (string, error) {
 	line, err := bufio.NewReaderSize(io.LimitReader(from, maxGreeting), maxGreeting+1).ReadString('\n')
-	line = cut(strings.TrimRight(line, "\r\n"), maxGreeting)
+	line = text.Head(strings.TrimRight(line, "\r\n"), maxGreeting)
 	if line != "" || errors.Is(err, io.EOF) && len(line) == maxGreeting {
 		return line, nil
 	}
@@ -137,13 +138,13 @@ func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionr
 			answer, err := h.cfg.Peers().Ask(ctx, peer.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Probe{Probe: probe}})
 			if err != nil {
 				for _, port := range probe.GetPorts() {
-					attempts[i] = append(attempts[i], &agentv1.Reach{Port: port, Error: cut("the peer could not be asked: "+err.Error(), maxText)})
+					attempts[i] = append(attempts[i], &agentv1.Reach{Port: port, Error: text.Head("the peer could not be asked: "+err.Error(), maxText)})
 				}
 			}
 			for _, r := range answer.GetReached().GetReached() {
 				if len(attempts[i]) < len(probe.GetPorts()) && slices.Contains(probe.GetPorts(), r.GetPort()) {
 					attempts[i] = append(attempts[i], &agentv1.Reach{
-						Port: r.GetPort(), Greeting: cut(r.GetGreeting(), maxGreeting), Error: cut(r.GetError(), maxText), Address: cut(r.GetAddress(), maxID),
+						Port: r.GetPort(), Greeting: text.Head(r.GetGreeting(), maxGreeting), Error: text.Head(r.GetError(), maxText), Address: text.Head(r.GetAddress(), maxID),
 					})
 				}
 			}

@@ -3,9 +3,7 @@ package session
 import (
 	"context"
 	"crypto/rand"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -192,15 +190,4 @@ func (s *session) verified(id string) {
 		default:
 		}
 	}
-}
-
-// cut shortens a text to at most n octets of valid UTF-8.
-func cut(text string, n int) string {
-	if len(text) > n {
-		text = text[:n]
-		for len(text) > 0 && !utf8.RuneStart(text[len(text)-1]) {
-			text = text[:len(text)-1]
-		}
-	}
-	return strings.ToValidUTF8(text, "\uFFFD")
 }

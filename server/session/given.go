@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -86,7 +87,7 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 	}
 	values, size := make([][]byte, 0, len(refs)), 0
 	for _, ref := range refs {
-		name := clip(ref.GetName())
+		name := text.Head(ref.GetName(), maxID)
 		revision, refers := allowed[ref.GetName()]
 		if !refers {
 			return nil, errs.New(errs.Denied, "the desired state of machine %s does not refer to the secret %q", machineID, name)

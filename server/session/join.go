@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -43,7 +44,7 @@ func (h *Hub) join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.Join
 		if !errs.Is(err, errs.Unauthenticated) {
 			return nil, err
 		}
-		return nil, errs.New(errs.Unauthenticated, "the join token is not the one of machine %q, attempt %d", clip(req.GetMachineId()), req.GetAttempt()).
+		return nil, errs.New(errs.Unauthenticated, "the join token is not the one of machine %q, attempt %d", text.Head(req.GetMachineId(), maxID), req.GetAttempt()).
 			WithHint("the machine's user-data is of another cluster, machine or launch attempt")
 	}
 	key, fingerprint, err := keyOf(req.GetCsr())
@@ -215,7 +216,7 @@ func (h *Hub) record(ctx context.Context, id string, satisfies func(*provisionrv
 	if m := h.cfg.State.Read().Machine(id); m != nil {
 		return m, nil
 	}
-	return nil, errs.New(errs.Denied, "machine %q is not known", clip(id))
+	return nil, errs.New(errs.Denied, "machine %q is not known", text.Head(id, maxID))
 }
 
 // trust returns whom a machine in a network is to believe. Its version is the log position, which only ever grows.
@@ -230,7 +231,7 @@ func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 
 // refused logs what was refused to whom. The agent is told the same.
 func (h *Hub) refused(ctx context.Context, what, machineID string, err error) {
-	h.cfg.Logger.Warn("agent refused", "call", what, "machine", clip(machineID), "from", remote(ctx), "kind", string(errs.KindOf(err)), "error", err)
+	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remote(ctx), "kind", string(errs.KindOf(err)), "error", err)
 }
 
 func keyOf(csr []byte) (key any, fingerprint string, err error) {
@@ -248,5 +249,3 @@ func remote(ctx context.Context) string {
 	}
 	return ""
 }
-
-func clip(id string) string { return id[:min(len(id), maxID)] }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -249,7 +250,7 @@ func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 		Program: s.program, TakesTurns: s.takesTurns, Failed: in.GetFailed(),
 	}
 	for _, what := range in.GetInterrupts()[:min(len(in.GetInterrupts()), maxInterrupts)] {
-		status.Interrupts = append(status.Interrupts, cut(what, maxFact))
+		status.Interrupts = append(status.Interrupts, text.Head(what, maxFact))
 	}
 	if in.ProvenHash != nil {
 		status.ProvenHash = proto.String(hex.EncodeToString(in.GetProvenHash()))
@@ -271,14 +272,14 @@ func proofOf(p *agentv1.Proof, desiredHash string) *provisionrv1.Proof {
 // factsOf maps facts, each within bounds.
 func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 	facts := &provisionrv1.Facts{
-		OsRelease: cut(f.GetOsRelease(), maxFact), Kernel: cut(f.GetKernel(), maxFact), Architecture: cut(f.GetArchitecture(), maxFact),
-		VpnPublicKey: cut(f.GetVpnPublicKey(), maxFact), RebootRequired: cut(f.GetRebootRequired(), maxFact),
+		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
+		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
 		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(),
 	}
 	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
 		// Half a key is none.
 		if len(key) <= maxKey {
-			facts.SshHostKeys = append(facts.SshHostKeys, cut(key, maxKey))
+			facts.SshHostKeys = append(facts.SshHostKeys, text.Head(key, maxKey))
 		}
 	}
 	return facts
@@ -300,6 +301,6 @@ func eventOf(s *session, c *agentv1.ResourceChange) *provisionrv1.Event {
 	default:
 		return nil
 	}
-	e.Message = cut(e.Message, maxText)
+	e.Message = text.Head(e.Message, maxText)
 	return e
 }

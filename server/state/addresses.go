@@ -2,8 +2,6 @@ package state
 
 import (
 	"net/netip"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -23,7 +21,7 @@ func RangeOf(n *provisionrv1.Network) (Range, *errs.Error) {
 	}
 	prefix, err := netip.ParsePrefix(spec.GetCidr())
 	if err != nil || prefix.Addr().Is4In6() {
-		return Range{}, errs.New(errs.Invalid, "network %s: %q is not a range", name, brief(spec.GetCidr())).
+		return Range{}, errs.New(errs.Invalid, "network %s: %.63q is not a range", name, spec.GetCidr()).
 			WithHint("give a range as 10.88.0.0/24")
 	}
 	if prefix != prefix.Masked() {
@@ -34,24 +32,11 @@ func RangeOf(n *provisionrv1.Network) (Range, *errs.Error) {
 	if g := spec.GetGateway(); g != "" {
 		gateway, err := netip.ParseAddr(g)
 		if err != nil || !prefix.Contains(gateway) {
-			return Range{}, errs.New(errs.Invalid, "network %s: gateway %q is not an address of %s", name, brief(g), prefix)
+			return Range{}, errs.New(errs.Invalid, "network %s: gateway %.63q is not an address of %s", name, g, prefix)
 		}
 		r.Gateway = gateway
 	}
 	return r, nil
-}
-
-// brief cuts what came from outside to what an error has room for.
-func brief(s string) string {
-	const most = 63
-	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= most {
-		return s
-	}
-	n := most
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
 }
 
 // Usable reports whether a machine may have the address: not the network's own, the broadcast or the gateway's. Every

@@ -71,10 +71,7 @@ func WithoutRecords(z *provisionrv1.Zone) *provisionrv1.Zone {
 // shallow copies the fields of a message, known or not.
 func shallow[M proto.Message](m M) M {
 	out := m.ProtoReflect().New()
-	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		out.Set(f, v)
-		return true
-	})
+	ShareFields(out.Interface(), m)
 	out.SetUnknown(m.ProtoReflect().GetUnknown())
 	return out.Interface().(M)
 }
@@ -122,3 +119,13 @@ func (s *Snapshot) zonesAs(as func(*ZoneRow) *provisionrv1.Zone) iter.Seq[*provi
 }
 
 func (s *Snapshot) zoneRow(name string) *ZoneRow { return get[*ZoneRow](s, TableZones, key(name)) }
+
+// ShareFields sets every field that is set in from in to, which has the same type. Nested messages and lists are shared, not
+// copied, so neither side may modify them afterwards.
+func ShareFields(to, from proto.Message) {
+	into := to.ProtoReflect()
+	from.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		into.Set(f, v)
+		return true
+	})
+}

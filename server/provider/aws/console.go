@@ -64,8 +64,5 @@ func (p *Provider) output(ctx context.Context, machineID string, chosen *types.I
 	if err != nil {
 		return "", provider.Errorf(provider.Unknown, "cannot read the console of machine %s: %w", machineID, err)
 	}
-	if len(text) > consoleLimit {
-		text = text[len(text)-consoleLimit:]
-	}
-	return strings.ToValidUTF8(string(text), ""), nil
+	return provider.ConsoleTail(strings.ToValidUTF8(string(text), ""), consoleLimit), nil
 }

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unicode/utf8"
 
 	"google.golang.org/api/compute/v1"
 
@@ -195,18 +194,5 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 		}
 		start = out.Next
 	}
-	return tail(text.String()), nil
-}
-
-// tail cuts to the most that a console may have, at the begin of a character.
-func tail(s string) string {
-	s = strings.ToValidUTF8(s, "\uFFFD")
-	if len(s) <= maxConsole {
-		return s
-	}
-	s = s[len(s)-maxConsole:]
-	for len(s) > 0 && !utf8.RuneStart(s[0]) {
-		s = s[1:]
-	}
-	return s
+	return provider.ConsoleTail(text.String(), maxConsole), nil
 }

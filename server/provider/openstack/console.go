@@ -44,8 +44,5 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 	if err != nil {
 		return "", fail(err, "reading the console of server "+server.ID)
 	}
-	if len(text) > maxConsole {
-		text = text[len(text)-maxConsole:]
-	}
-	return strings.ToValidUTF8(text, "\uFFFD"), nil
+	return provider.ConsoleTail(text, maxConsole), nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gophercloud/gophercloud/v2"
 
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/server/provider"
 )
 
@@ -133,11 +134,8 @@ func parse(body []byte) (kind, message string) {
 			Message string `json:"message"`
 		}
 		if json.Unmarshal(raw, &fault) == nil && fault.Message != "" {
-			text := strings.TrimSuffix(strings.Join(strings.Fields(fault.Message), " "), ".")
-			if len(text) > maxMessage {
-				text = strings.ToValidUTF8(text[:maxMessage], "") + "..."
-			}
-			return fault.Type, text
+			message := strings.TrimSuffix(strings.Join(strings.Fields(fault.Message), " "), ".")
+			return fault.Type, text.Clip(message, maxMessage)
 		}
 	}
 	return "", ""
