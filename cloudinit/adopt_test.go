@@ -81,7 +81,7 @@ func TestAdoptInstallsTheAgent(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	if got, err := os.ReadFile(filepath.Join(root, cloudinit.AgentPath)); err != nil || string(got) != agent {
+	if got, err := os.ReadFile(filepath.Join(root, agentPath)); err != nil || string(got) != agent {
 		t.Errorf("installed %q, %v", got, err)
 	}
 	if info, err := os.Stat(filepath.Join(root, cloudinit.BootstrapPath)); err != nil || info.Mode().Perm() != 0o600 {

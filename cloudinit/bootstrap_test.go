@@ -111,7 +111,7 @@ func TestBootstrapInstallsTheAgent(t *testing.T) {
 	// The same server three times: retries without the back-off between rounds. The first endpoint refuses connections.
 	root := machine(t, agent, "127.0.0.1:1", server.endpoint(), server.endpoint(), server.endpoint())
 	boot(t, root)
-	installed := filepath.Join(root, cloudinit.AgentPath)
+	installed := filepath.Join(root, agentPath)
 	if got, err := os.ReadFile(installed); err != nil || string(got) != agent {
 		t.Fatalf("installed %q, %v", got, err)
 	}
@@ -164,10 +164,12 @@ func TestBootstrapWithWget(t *testing.T) {
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("bootstrap failed: %v\n%s", err, out)
 	}
-	if got, err := os.ReadFile(filepath.Join(root, cloudinit.AgentPath)); err != nil || string(got) != agent {
+	if got, err := os.ReadFile(filepath.Join(root, agentPath)); err != nil || string(got) != agent {
 		t.Fatalf("installed %q, %v", got, err)
 	}
 	if len(server.stages) == 0 {
 		t.Error("no beacon came by wget")
 	}
 }
+
+const agentPath = "/usr/local/lib/provisionr/provisionr-agent"

@@ -14,7 +14,6 @@ const MaxSize = 16 << 10
 // Paths on the machine. The agent reads BootstrapPath.
 const (
 	BootstrapPath = "/etc/provisionr/bootstrap.json"
-	AgentPath     = "/usr/local/lib/provisionr/provisionr-agent"
 	AgentUnit     = "provisionr-agent.service"
 	BootstrapUnit = "provisionr-bootstrap.service"
 

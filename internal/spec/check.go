@@ -9,11 +9,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Validate checks one object by every rule that needs no other object. The error is of kind Invalid and wraps Problems.
-func Validate(o *provisionrv1.Object) error {
-	return ValidateAll([]*provisionrv1.Object{o}, Options{})
-}
-
 // ValidateAll checks a set of objects, and their references to each other and to what options know.
 func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 	docs := make([]*document, 0, len(objects))

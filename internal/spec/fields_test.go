@@ -134,7 +134,7 @@ func TestKeyTypes(t *testing.T) {
 		}}}
 	}
 	for _, key := range keys {
-		if err := spec.Validate(pool(keyLine(key))); err != nil {
+		if err := validate(pool(keyLine(key))); err != nil {
 			t.Errorf("%s: %v", key.Type(), err)
 		}
 	}
@@ -153,7 +153,7 @@ func TestKeyTypes(t *testing.T) {
 		dsaKey:               "is a DSA key, which sshd refuses",
 		keyLine(certificate): "is a certificate, not a key",
 	} {
-		if err := spec.Validate(pool(line)); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), want) {
+		if err := validate(pool(line)); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", line, err, want)
 		}
 	}

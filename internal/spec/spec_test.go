@@ -126,7 +126,7 @@ func TestDefaultIsIdempotentAndValid(t *testing.T) {
 		if diff := cmp.Diff(once, proto.Message(o), protocmp.Transform()); diff != "" {
 			t.Errorf("a second Default changes %s: %s", spec.Name(o), diff)
 		}
-		if err := spec.Validate(o); err != nil {
+		if err := validate(o); err != nil {
 			t.Errorf("defaults make %s invalid: %v", spec.Name(o), err)
 		}
 	}
@@ -146,7 +146,7 @@ func TestValidateTellsObjectAndPath(t *testing.T) {
 	o := full(t)[0]
 	o.GetPool().Spec.Files[0].Path = "/etc/hosts"
 	o.GetPool().Spec.Safety = &provisionrv1.Safety{SilentAfter: durationpb.New(1)}
-	err := spec.Validate(o)
+	err := validate(o)
 	want := "Pool/app: spec.safety.silentAfter: is 1ns, but must be at least 5s and at most 24h\n" +
 		"Pool/app: spec.files[0].path: /etc/hosts is managed by Provisionr or the system (machine names come from the cluster's DNS; put other names into a Zone)\n" +
 		"Pool/app: spec.services[0].restartOn[0]: \"/etc/app/app.conf\" is not a file of this pool (declare it in spec.files)"
@@ -154,7 +154,7 @@ func TestValidateTellsObjectAndPath(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	for _, bad := range []*provisionrv1.Object{nil, {}, {Kind: &provisionrv1.Object_Pool{}}, {Kind: &provisionrv1.Object_Machine{Machine: &provisionrv1.Machine{}}}} {
-		if err := spec.Validate(bad); !errs.Is(err, errs.Invalid) {
+		if err := validate(bad); !errs.Is(err, errs.Invalid) {
 			t.Errorf("Validate(%v) = %v", bad, err)
 		}
 	}
@@ -282,4 +282,8 @@ spec:
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+func validate(o *provisionrv1.Object) error {
+	return spec.ValidateAll([]*provisionrv1.Object{o}, spec.Options{})
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -56,20 +55,6 @@ func appendHost(hosts []netip.Addr, host string) []netip.Addr {
 		return hosts
 	}
 	return append(hosts, addr.Unmap())
-}
-
-// Build makes the zones of a snapshot in order of origin, without signatures: one for each domain, and the reverse zones of
-// every network. Before the cluster exists there are none.
-func Build(s *state.Snapshot, cfg Config) ([]*zone.Zone, error) {
-	var zones []*zone.Zone
-	for _, c := range plan(s, cfg) {
-		z, err := zone.Build(c)
-		if err != nil {
-			return nil, errs.New(errs.Internal, "cannot build the dns zones: %w", err)
-		}
-		zones = append(zones, z)
-	}
-	return zones, nil
 }
 
 // plan returns what the zones are built from, in order of origin.

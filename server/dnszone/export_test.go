@@ -3,6 +3,8 @@ package dnszone
 import (
 	"context"
 
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -27,3 +29,17 @@ func (g *Group) Shared() (slots []string) {
 
 // Forget drops what the publisher knows beside the zones.
 func (p *Publisher) Forget() { p.view = nil }
+
+// Build makes the zones of a snapshot in order of origin, without signatures: one for each domain, and the reverse zones of
+// every network. Before the cluster exists there are none.
+func Build(s *state.Snapshot, cfg Config) ([]*zone.Zone, error) {
+	var zones []*zone.Zone
+	for _, c := range plan(s, cfg) {
+		z, err := zone.Build(c)
+		if err != nil {
+			return nil, errs.New(errs.Internal, "cannot build the dns zones: %w", err)
+		}
+		zones = append(zones, z)
+	}
+	return zones, nil
+}

@@ -41,11 +41,6 @@ func EC2Limits() map[string]provider.Bucket {
 	}
 }
 
-// LaunchMinimum is the shortest time in which a bucket lets that many calls through.
-func LaunchMinimum(calls int, b provider.Bucket) time.Duration {
-	return time.Duration(float64(max(0, calls-b.Size)) / b.Rate * float64(time.Second))
-}
-
 // bucket is a token bucket on the cloud's side. It is full at first.
 type bucket struct {
 	provider.Bucket

@@ -53,7 +53,7 @@ func launches(t *testing.T, machines int) (took, least time.Duration) {
 		w.Start(ctx, nil)
 		w.Pool("web", uint32(machines))
 		took = w.Until("all machines are launched", func(*state.Snapshot) bool { return len(p.Cloud().Instances()) >= machines })
-		least = sim.LaunchMinimum(machines, sim.EC2Limits()["launch"])
+		least = launchMinimum(machines, sim.EC2Limits()["launch"])
 		w.Until("all machines are ready", w.Ready("web", machines))
 		for op := range sim.EC2Limits() {
 			t.Logf("%d calls of %s", p.Cloud().Calls(op), op)

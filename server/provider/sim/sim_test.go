@@ -86,7 +86,7 @@ func TestLimits(t *testing.T) {
 			})
 		}
 		wait.Wait()
-		least := sim.LaunchMinimum(machines, sim.EC2Limits()["launch"])
+		least := launchMinimum(machines, sim.EC2Limits()["launch"])
 		if took := time.Since(began); least != 10*time.Second || took < least || took > least+time.Second {
 			t.Errorf("%d launches took %s; the buckets allow %s", machines, took, least)
 		}
@@ -318,4 +318,9 @@ func TestEverythingBreaks(t *testing.T) {
 	if left := cloud.Instances(); len(left) > 0 {
 		t.Errorf("%d machines are left", len(left))
 	}
+}
+
+// launchMinimum is the shortest time in which a bucket lets that many calls through.
+func launchMinimum(calls int, b provider.Bucket) time.Duration {
+	return time.Duration(float64(max(0, calls-b.Size)) / b.Rate * float64(time.Second))
 }

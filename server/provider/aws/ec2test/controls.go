@@ -94,20 +94,6 @@ func (s *Server) SetQuota(vcpus int) {
 	s.config.VCPUs = vcpus
 }
 
-// SetSpotQuota sets how many vCPUs may run as spot instances.
-func (s *Server) SetSpotQuota(vcpus int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.config.SpotVCPUs = vcpus
-}
-
-// SetLag changes how old the state may be that a call sees.
-func (s *Server) SetLag(lag time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.config.Lag = lag
-}
-
 // Expect says that violations with these codes are part of the test and do not count.
 func (s *Server) Expect(codes ...string) {
 	s.mu.Lock()
