@@ -1,18 +1,15 @@
 // Package dnsserver is an authoritative DNS server over UDP and TCP (RFC 1035, RFC 7766).
 //
-// It answers from the zones that were last set, an atomic pointer that readers take without a lock, and refuses every
-// other question, unless its owner gives it a [Config.Fallback]. It never recurses.
+// It answers from the zones that were last set, which readers load without a lock. Other questions are refused unless there is a
+// [Config.Fallback]. It never recurses.
 //
-// What it decides (responder.go) is apart from how messages come and go: over UDP many at a time, by recvmmsg and
-// sendmmsg, from a socket for each processor (udp.go, socket.go; mmsg.go alone holds what is unsafe), over TCP one connection a
-// goroutine (tcp.go). What takes more than a look-up - transfers, signing as asked, the fallback - runs in goroutines of
-// its own behind one bound. Everything else allocates nothing.
+// responder.go decides the answer. UDP uses one socket per processor and batches with recvmmsg and sendmmsg (udp.go, socket.go;
+// unsafe code is confined to mmsg.go). TCP uses one goroutine per connection (tcp.go). Slow work (transfers, online signing, the
+// fallback) runs in a bounded number of goroutines. Plain look-ups do not allocate.
 //
-// Nobody is flooded through it: sources that are not known get over UDP at most three times the octets that they sent,
-// and a bounded number of answers a second to each network (limit.go), unless they prove by a cookie (cookie.go,
-// RFC 7873, RFC 9018) that they are where they say.
+// To prevent reflection attacks, UDP answers to unknown sources are at most three times the size of the query and are rate
+// limited per network (limit.go), unless a cookie proves the source address (cookie.go, RFC 7873, RFC 9018).
 //
-// Bounds: TCP connections, in all, of unknown sources and of one network of these, their idle time and the time that a client has to read an
-// answer, queries that wait, the size of queries. What exceeds them is closed, dropped or answered FORMERR, as DNS
-// clients expect; nothing waits for ever.
+// TCP connections are limited in total, for unknown sources and per network. Idle time, write time, waiting queries and query size
+// are limited too. Beyond a limit the server closes the connection, drops the query or answers FORMERR.
 package dnsserver

@@ -1,15 +1,15 @@
-// Package change decides how a change reaches the machines of a pool without costing an outage.
+// Package change decides how a change is rolled out to a pool without causing an outage.
 //
-// [Pool.Plan] is pure: it looks at one pool as it is and says what to do next. Two things are decided, within one budget:
+// [Pool.Plan] is a pure function from a pool's current state to the next steps. It decides two things within one budget:
 //
-//   - Which machines get a new generation. Those of the first wave get it, and only when they are proven the next ones do. When
-//     the last wave begins the generation is settled: machines that join get it too. One that fails goes no further.
-//   - Which machine may interrupt what it serves, for whatever reason: a service that restarts, a reboot, another machine in its
-//     place. It has a turn, which ends when it is proven again and the checks of its pool hold.
+//   - Which machines get a new generation. Each wave must be proven before the next starts, and a failure halts the rollout. When
+//     the last wave starts the generation is "settled": new machines get it too.
+//   - Which machines have a "turn": permission to interrupt their service for a restart, a reboot or a replacement. A turn ends
+//     when the machine is proven again and the pool's checks pass.
 //
 // Invariants, each with a test:
-//   - Never more machines than MaxUnavailable are out of service by our own doing, beside those that fail.
-//   - A machine that fails is mended first: it waits for no check, no window and no other machine but those that are mended too.
-//   - A newer generation takes over from a trial at once, whatever has become of that.
-//   - Once nothing fails any more, every machine has the newest generation, and nothing is done again without a cause.
+//   - The plan never takes more than MaxUnavailable machines out of service; others may fail by themselves.
+//   - Failing machines go first. They wait only for each other, not for checks or maintenance windows.
+//   - A newer generation immediately supersedes one that is being rolled out or has halted.
+//   - Once failures stop, every machine reaches the newest generation, and no step is repeated without a cause.
 package change

@@ -12,12 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// OnAll is where a check must hold that says nothing else: on each machine.
+// OnAll is the default scope of a check: it must pass on every machine.
 const OnAll = "all"
 
 const checkTimeout = 10 * time.Second
 
-// Questions are a pool's checks as its machines are asked them, with every default filled in.
+// Questions converts a pool's checks to the form sent to agents, with defaults filled in.
 func Questions(checks []*provisionrv1.Check) []*agentv1.Check {
 	var out []*agentv1.Check
 	for _, c := range checks {
@@ -33,7 +33,7 @@ func Questions(checks []*provisionrv1.Check) []*agentv1.Check {
 	return out
 }
 
-// Patience is how long a machine may take to answer questions, which it makes side by side, with all their attempts.
+// Patience returns how long an agent may take to run the checks in parallel, retries included.
 func Patience(checks []*agentv1.Check) time.Duration {
 	longest := checkTimeout
 	for _, c := range checks {
@@ -42,7 +42,7 @@ func Patience(checks []*agentv1.Check) time.Duration {
 	return longest + 5*time.Second
 }
 
-// Answer is what a machine says to the checks that it is asked.
+// Answer holds one machine's check results.
 type Answer struct {
 	// Machine is its name.
 	Machine string
@@ -58,8 +58,8 @@ func (a *Answer) outcome(i int) *agentv1.CheckOutcome {
 	return &agentv1.CheckOutcome{Found: "no answer"}
 }
 
-// Judge says, in one sentence, what of a pool's checks does not hold, given the answers of its machines; empty means that the pool is
-// healthy. One of the pool as a whole that was not asked of all of them says nothing.
+// Judge describes the first failing check, or returns "" if the pool is healthy. A check on the pool as a whole is ignored unless
+// every machine ran it.
 func Judge(checks []*provisionrv1.Check, answers []*Answer) string {
 	asked, holds := map[string]int{}, map[string]int{}
 	for _, a := range answers {

@@ -10,11 +10,11 @@ import (
 const (
 	// defaultDeadline is how long a machine may take to be proven again.
 	defaultDeadline = 10 * time.Minute
-	// failsFor is how long a machine must fail with a new generation before that goes no further: what is passing passes.
+	// failsFor is how long a machine must fail with a new generation before the rollout halts, so that brief failures do not.
 	failsFor = 45 * time.Second
-	// passing is how long a machine may fail before anybody is told that others wait for it.
+	// passing is how long a failing machine may block others before a warning is recorded.
 	passing = time.Minute
-	// fresh is how long the answers of checks count, askAgain how soon those are asked again that do not hold.
+	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
 	fresh    = 10 * time.Second
 	askAgain = time.Second
 )
@@ -24,34 +24,34 @@ type planner struct {
 	Pool
 	Plan
 	now time.Time
-	// away is how many machines are missed, given turns included.
+	// away counts the unavailable machines, including those that get a turn in this plan.
 	away int
-	// doubtful says that the checks do not hold, or must be asked first.
+	// doubtful is set if the checks fail or their results are stale.
 	doubtful bool
 }
 
-// Plan says what to do next. An unchanged pool gives the same steps again until they are done.
+// Plan returns the next steps. The same input yields the same steps.
 func (p Pool) Plan(now time.Time) Plan {
 	w := &planner{Pool: p, now: now, away: p.Taken}
 	for _, s := range w.Slots {
-		if w.missed(s) {
+		if w.unavailable(s) {
 			w.away++
 		}
 	}
-	w.end()
-	if w.fail() {
+	w.endTurns()
+	if w.haltOnFailure() {
 		return w.Plan
 	}
 	w.release()
-	w.give()
+	w.grantTurns()
 	w.resize()
-	w.finish()
+	w.markDone()
 	return w.Plan
 }
 
-// missed says that a slot does not serve, or will not in a moment. One that never served is missed by nobody, but where members
-// vote: the others count it among those of whom a majority must be there, as soon as they know of it.
-func (w *planner) missed(s Slot) bool {
+// unavailable reports whether a slot counts against MaxUnavailable. A slot that has never served does not, except in pools with
+// membersAtOnce: there a new member counts towards the quorum as soon as the others know of it.
+func (w *planner) unavailable(s Slot) bool {
 	return s.Turn != nil || s.Away || !s.Ready && (s.Served || w.Policy.GetMembersAtOnce() > 0)
 }
 
@@ -64,7 +64,7 @@ func (w *planner) waits(format string, args ...any) {
 	}
 }
 
-// due says whether the time has come, and remembers it where it has not.
+// due reports whether t has passed. If not, it schedules the next plan for t at the latest.
 func (w *planner) due(t time.Time) bool {
 	if !t.After(w.now) {
 		return true
@@ -75,7 +75,7 @@ func (w *planner) due(t time.Time) bool {
 	return false
 }
 
-// healthy says whether the checks hold, asked after a moment and not long ago. Where that is not known they are asked.
+// healthy reports whether the pool's checks passed recently and after the given time. If not, it plans to run them again.
 func (w *planner) healthy(after time.Time) bool {
 	if !w.Asks {
 		return true
@@ -87,7 +87,7 @@ func (w *planner) healthy(after time.Time) bool {
 	case known:
 		w.waits("%s", w.Health.Why)
 	default:
-		w.waits("the pool's checks are being asked")
+		w.waits("the pool's checks are running")
 	}
 	w.doubtful = true
 	if w.due(w.Health.At.Add(askAgain)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == Ask }) {
@@ -96,8 +96,8 @@ func (w *planner) healthy(after time.Time) bool {
 	return false
 }
 
-// end ends the turns of machines that are right again, once the pool is healthy too.
-func (w *planner) end() {
+// endTurns ends the turns of machines that are up to date, once the pool's checks pass.
+func (w *planner) endTurns() {
 	for _, s := range w.Slots {
 		if s.Turn == nil {
 			continue
@@ -120,8 +120,9 @@ func (w *planner) deadline() time.Duration {
 	return defaultDeadline
 }
 
-// fail stops a generation with which a machine fails, and reports whether it does. What was passing after all lets it go on.
-func (w *planner) fail() bool {
+// haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
+// has recovered.
+func (w *planner) haltOnFailure() bool {
 	if w.Halted != "" {
 		if slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed && s.Right && s.Proven == w.Generation }) {
 			w.step(Step{Op: Resume})
@@ -138,7 +139,7 @@ func (w *planner) fail() bool {
 			why = fmt.Sprintf("%s fails with it: %s", s.Name, s.Failing)
 		case s.Turn != nil && !s.Right && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(w.deadline()))),
 			s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(w.deadline())):
-			why = fmt.Sprintf("%s has not become right within %s", s.Name, w.deadline())
+			why = fmt.Sprintf("%s was not proven within %s", s.Name, w.deadline())
 		default:
 			continue
 		}
@@ -171,7 +172,7 @@ func (w *planner) release() {
 			}
 		case s.Proven != w.Generation:
 			has = append(has, s)
-			w.waits("%s is to prove generation %d", s.Name, w.Generation)
+			w.waits("%s has yet to prove generation %d", s.Name, w.Generation)
 		default:
 			has, since, reported = append(has, s), later(since, s.ProvenAt), later(reported, s.Reported)
 		}
@@ -183,23 +184,23 @@ func (w *planner) release() {
 	case w.Halted != "":
 		w.waits("generation %d goes no further: %s", w.Generation, w.Halted)
 	case len(broken) > 0:
-		// It may be what mends them.
+		// The new generation may fix them.
 		w.step(Step{Op: Release, Machines: broken})
 	case w.Paused != "":
 		w.waits("it is paused: %s", w.Paused)
 	case !proven:
 	case len(has) > 0 && !w.due(since.Add(w.Policy.GetHealthyFor().AsDuration())):
-		w.waits("the machines that have generation %d are to stay healthy for %s", w.Generation, w.Policy.GetHealthyFor().AsDuration())
+		w.waits("the machines that have generation %d must stay healthy for %s", w.Generation, w.Policy.GetHealthyFor().AsDuration())
 	case len(has) > 0 && w.Policy.GetPause() && !w.Approved:
-		w.waits("a person is to let generation %d go on: `provisionr rollout resume %s`", w.Generation, w.Name)
+		w.waits("generation %d needs approval to continue: `provisionr rollout resume %s`", w.Generation, w.Name)
 	case len(has) > 0 && !w.healthy(reported):
 	default:
-		w.wave(len(has), others)
+		w.releaseWave(len(has), others)
 	}
 }
 
-// wave releases the generation to as many more machines as its next wave has.
-func (w *planner) wave(has int, others []Slot) {
+// releaseWave releases the generation to the machines of the next wave.
+func (w *planner) releaseWave(has int, others []Slot) {
 	w.sort(others)
 	next := others[:min(len(others), UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
 	heedless := func(s Slot) bool { return s.Heedless && s.Served }
@@ -216,7 +217,7 @@ func (w *planner) wave(has int, others []Slot) {
 			if !w.mayInterrupt() {
 				break
 			}
-			w.begin(s, InPlace, fmt.Sprintf("generation %d, at once: its agent is of an earlier release", w.Generation))
+			w.beginTurn(s, InPlace, fmt.Sprintf("generation %d, at once: its agent is of an earlier release", w.Generation))
 		}
 		machines = append(machines, s.Machine)
 	}
@@ -238,8 +239,8 @@ func (w *planner) sort(slots []Slot) {
 	})
 }
 
-// give gives turns: first to machines that fail, then as far as the budget goes.
-func (w *planner) give() {
+// grantTurns grants turns: first to failing machines, then to ready ones as far as the budget allows.
+func (w *planner) grantTurns() {
 	var ready []Slot
 	mending := 0
 	for _, s := range w.Slots {
@@ -250,14 +251,14 @@ func (w *planner) give() {
 	for _, s := range w.Slots {
 		switch {
 		case s.Turn != nil && !s.Away && (s.Want.Kind == Replace || s.Want.Kind == Reboot):
-			// It is missed already.
-			w.begin(s, s.Want.Kind, s.Want.Reason)
+			// It already counts as unavailable.
+			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		case s.Want.Kind == Nothing || s.Turn != nil || s.Away:
 		case s.Ready:
 			ready = append(ready, s)
 		case mending < max(1, w.MaxUnavailable):
 			mending++
-			w.begin(s, s.Want.Kind, s.Want.Reason)
+			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}
 	}
 	if len(ready) == 0 || !w.mayInterrupt() {
@@ -268,12 +269,12 @@ func (w *planner) give() {
 		if !w.mayInterrupt() {
 			return
 		}
-		w.begin(s, s.Want.Kind, s.Want.Reason)
+		w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 	}
 }
 
-func (w *planner) begin(s Slot, kind Kind, reason string) {
-	if !w.missed(s) {
+func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
+	if !w.unavailable(s) {
 		w.away++
 	}
 	w.step(Step{Op: Begin, Machine: s.Machine, Kind: kind, Reason: reason, Deadline: w.now.Add(w.deadline())})
@@ -287,8 +288,8 @@ func (w *planner) mayInterrupt() bool {
 	case w.Halted != "":
 		w.waits("generation %d goes no further: %s", w.Generation, w.Halted)
 	case w.Leaver != "":
-		// An ensemble may have it as its leader, whom nobody follows that does not know it any more.
-		w.waits("%s is to leave its work first", w.Leaver)
+		// It may be the ensemble's leader, and members that were reconfigured without it would stop following it.
+		w.waits("%s must finish draining first", w.Leaver)
 	case w.away >= w.MaxUnavailable:
 		who, stuck := w.whoIsAway()
 		w.waits("%s", who)
@@ -297,17 +298,17 @@ func (w *planner) mayInterrupt() bool {
 		}
 	case !open:
 		w.due(next)
-		w.waits("working machines are interrupted again from %s on", next.Format(time.RFC3339))
+		w.waits("the next maintenance window opens at %s", next.Format(time.RFC3339))
 	default:
 		return !w.doubtful && w.healthy(time.Time{})
 	}
 	return false
 }
 
-// whoIsAway says what uses up the budget, and whether that may last.
+// whoIsAway describes what uses up the budget. stuck is set if that may not resolve by itself.
 func (w *planner) whoIsAway() (who string, stuck bool) {
 	for _, s := range w.Slots {
-		if w.missed(s) && s.Turn == nil && !s.Away {
+		if w.unavailable(s) && s.Turn == nil && !s.Away {
 			return fmt.Sprintf("%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, cmp.Or(s.Failing, "it is coming up"), w.MaxUnavailable), s.Failing != "" && w.due(s.Since.Add(passing))
 		}
 	}
@@ -317,7 +318,7 @@ func (w *planner) whoIsAway() (who string, stuck bool) {
 	return fmt.Sprintf("%d machines are being changed, and safety.maxUnavailable is %d", w.away, w.MaxUnavailable), false
 }
 
-// resize has the pool gain or lose its next machines once it is whole.
+// resize adds or removes the next members once all current ones are up to date.
 func (w *planner) resize() {
 	if w.Members == w.Size {
 		return
@@ -330,14 +331,14 @@ func (w *planner) resize() {
 	var reported time.Time
 	for _, s := range w.Slots {
 		if !s.Right || s.Turn != nil {
-			w.waits("%s is to be right before the pool goes on to %d machines", s.Name, w.Size)
+			w.waits("%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
 			return
 		}
 		reported = later(reported, s.Reported)
 	}
 	switch {
 	case w.Leaving > 0:
-		w.waits("%d machines are to be gone before the pool goes on to %d", w.Leaving, w.Size)
+		w.waits("%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
 	case w.Paused != "":
 		w.waits("it is paused: %s", w.Paused)
 	case !w.healthy(reported):
@@ -348,8 +349,8 @@ func (w *planner) resize() {
 	}
 }
 
-// finish notes that the newest generation has reached all machines.
-func (w *planner) finish() {
+// markDone notes that the newest generation has reached all machines.
+func (w *planner) markDone() {
 	if w.Done || w.Settled != w.Generation || w.Members != w.Size || len(w.Slots) == 0 {
 		return
 	}

@@ -65,7 +65,7 @@ func TestPlan(t *testing.T) {
 		change            func(*change.Pool)
 	}{
 		{name: "one machine tries it", want: "release m-1"},
-		{name: "the others wait for it", waits: "zk-1 is to prove generation 2", change: func(p *change.Pool) { released(p, 0) }},
+		{name: "the others wait for it", waits: "zk-1 has yet to prove generation 2", change: func(p *change.Pool) { released(p, 0) }},
 		{name: "then all get it", want: "release", change: func(p *change.Pool) { proven(p, 0) }},
 		{name: "where nothing serves all get it", want: "release", change: func(p *change.Pool) {
 			for i := range p.Slots {
@@ -76,7 +76,7 @@ func TestPlan(t *testing.T) {
 			p.Policy = &provisionrv1.RolloutPolicy{Waves: []string{"1", "20%"}}
 			proven(p, 0)
 		}},
-		{name: "a person", waits: "a person is to let generation 2 go on: `provisionr rollout resume zk`", change: func(p *change.Pool) {
+		{name: "a person", waits: "generation 2 needs approval to continue: `provisionr rollout resume zk`", change: func(p *change.Pool) {
 			p.Policy = &provisionrv1.RolloutPolicy{Pause: true}
 			proven(p, 0)
 		}},
@@ -84,7 +84,7 @@ func TestPlan(t *testing.T) {
 			p.Policy, p.Approved = &provisionrv1.RolloutPolicy{Pause: true}, true
 			proven(p, 0)
 		}},
-		{name: "soak", waits: "the machines that have generation 2 are to stay healthy for 1m0s", change: func(p *change.Pool) {
+		{name: "soak", waits: "the machines that have generation 2 must stay healthy for 1m0s", change: func(p *change.Pool) {
 			p.Policy = &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}
 			proven(p, 0)
 		}},
@@ -145,7 +145,7 @@ func TestPlan(t *testing.T) {
 			settled(p)
 			p.Slots[0].Right, p.Slots[0].Turn = false, &provisionrv1.Turn{Reason: "x", Deadline: timestamppb.New(now)}
 		}},
-		{name: "a turn ends when the pool is healthy", want: "ask", waits: "the pool's checks are being asked", change: func(p *change.Pool) {
+		{name: "a turn ends when the pool is healthy", want: "ask", waits: "the pool's checks are running", change: func(p *change.Pool) {
 			p.Settled, p.Generation, p.Done, p.Asks = 1, 1, true, true
 			p.Slots[0].Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 		}},
@@ -153,7 +153,7 @@ func TestPlan(t *testing.T) {
 			p.Settled, p.Generation, p.Done = 1, 1, true
 			p.Slots[0].Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 		}},
-		{name: "outside of the windows", waits: "working machines are interrupted again from 2026-12-21T22:00:00Z on", change: func(p *change.Pool) {
+		{name: "outside of the windows", waits: "the next maintenance window opens at 2026-12-21T22:00:00Z", change: func(p *change.Pool) {
 			settled(p)
 			p.Policy = &provisionrv1.RolloutPolicy{Windows: []*provisionrv1.Window{{From: "22:00", To: "04:00"}}}
 			p.Slots[0].Right, p.Slots[0].Want = false, restart
@@ -161,7 +161,7 @@ func TestPlan(t *testing.T) {
 		{name: "members one at a time", want: "resize 4", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Size, p.Policy = 1, true, 5, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
 		}},
-		{name: "the next member waits for the one before", waits: "zk-3 is to be right before the pool goes on to 5 machines", change: func(p *change.Pool) {
+		{name: "the next member waits for the one before", waits: "zk-3 must be up to date before the pool is resized to 5 machines", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Size, p.Policy = 1, true, 5, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
 			p.Slots[2].Served, p.Slots[2].Ready, p.Slots[2].Right = false, false, false
 		}},
@@ -170,7 +170,7 @@ func TestPlan(t *testing.T) {
 			p.Slots[3].Served, p.Slots[3].Ready, p.Slots[3].Right = false, false, false
 			p.Slots[0].Right, p.Slots[0].Want = false, restart
 		}},
-		{name: "who leaves leaves first", waits: "zk-4 is to leave its work first", change: func(p *change.Pool) {
+		{name: "who leaves leaves first", waits: "zk-4 must finish draining first", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Leaving, p.Leaver = 1, true, 1, "zk-4"
 			p.Slots[0].Right, p.Slots[0].Want = false, restart
 		}},

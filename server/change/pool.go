@@ -11,35 +11,35 @@ import (
 // Pool is what a plan depends on.
 type Pool struct {
 	Name string
-	// Generation is the newest, Settled the one that all machines are to have.
+	// Generation is the newest generation. Settled is the newest one that has been released to all machines.
 	Generation, Settled uint64
-	// Since is when the present generation was committed, or a person had it tried again: no machine has failed with it for longer.
+	// Since is when Generation was committed or last retried. Failures are timed from no earlier than this.
 	Since time.Time
-	// Size is how many machines are wanted in the end, Members for now.
+	// Size is the target number of machines, and Members the current step towards it.
 	Size, Members uint32
 	// Leaving is how many machines exist beyond Members.
 	Leaving int
-	// MaxUnavailable is the budget, Taken what others take of it in this moment.
+	// MaxUnavailable is the budget. Taken is the part that the caller has already spent.
 	MaxUnavailable, Taken int
 	Policy                *provisionrv1.RolloutPolicy
-	// Halted and Paused are the reasons of who keeps the rollout, or all turns, from going on.
+	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
 	Halted, Paused string
 	// Failed is the slot whose machine halted it.
 	Failed string
-	// Approved says that a person let the generation go on after its first wave, Done that it is known to be true everywhere.
+	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
 	// Undo says that there is an earlier generation that was proven.
 	Undo bool
 	// Slots are those up to Members, by index.
 	Slots []Slot
-	// Leaver is a machine beyond Members that still does its work, or empty. The others are told to do without it afterwards.
+	// Leaver names a scaled-away machine that has not drained yet, if any. The other members are reconfigured after it has.
 	Leaver string
-	// Asks says that the pool has checks, or a command that finds who goes last. Health is what they said.
+	// Asks is set if the pool has checks or a rollout.last command. Health holds their results.
 	Asks   bool
 	Health Health
 }
 
-// Of is a pool as far as its own record tells: who makes a plan adds what its machines and checks are like.
+// Of returns the part of a Pool that comes from its record. The caller adds the machines and check results.
 func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	name, generation, r, spec := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(), p.GetRollout(), p.GetSpec()
 	return Pool{
@@ -56,11 +56,11 @@ type Slot struct {
 	// Machine is its id, or empty.
 	Machine, Name string
 	Index         uint32
-	// Served says that something may depend on the slot: a machine of it was ready before.
+	// Served is set if the slot has had a ready machine, so that clients may depend on it.
 	Served bool
-	// Ready says that its machine serves; Right that it is also proven to be what it should be, with nothing left to do.
+	// Ready is set if the machine is in service, and Right if it is also proven up to date with nothing pending.
 	Ready, Right bool
-	// Wanted is the generation that the machine is to have, Proven the newest that was true on it, since ProvenAt.
+	// Wanted is the machine's target generation. Proven is the newest one that it has proven, at ProvenAt.
 	Wanted, Proven uint64
 	ProvenAt       time.Time
 	// Reported is when its agent last said something new.
@@ -68,15 +68,15 @@ type Slot struct {
 	// Failing says what is wrong with it, since Since.
 	Failing string
 	Since   time.Time
-	// Silent says that nobody knows how it is: its agent is not connected.
+	// Silent is set if the agent is not connected.
 	Silent bool
-	// Behind is since when it has not been right with the generation that it is to have; zero where it is.
+	// Behind is when the machine fell behind its target generation, or zero.
 	Behind time.Time
 	Turn   *provisionrv1.Turn
-	// Away says that it is about to boot, or to go.
+	// Away is set if the machine is about to be rebooted or removed.
 	Away bool
 	Want Want
-	// Heedless says that the agent knows no turns: it interrupts whatever a generation asks for as soon as it has it.
+	// Heedless is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	Heedless bool
 }
 
@@ -93,13 +93,13 @@ type Kind string
 // The kinds of interruptions.
 const (
 	Nothing Kind = ""
-	// InPlace is what the agent does, as restarting a service.
+	// InPlace is a change that the agent makes, such as restarting a service.
 	InPlace Kind = "in place"
 	Reboot  Kind = "reboot"
 	Replace Kind = "replace"
 )
 
-// Health is what a pool's checks said.
+// Health is the result of a pool's checks.
 type Health struct {
 	// At is when they were asked; zero means never.
 	At time.Time
@@ -116,7 +116,7 @@ type Op string
 
 // The operations. Each says which fields of Step it uses.
 const (
-	// Release gives the newest generation to Machines, or settles it where there are none.
+	// Release gives the newest generation to Machines, or to the whole pool if Machines is empty.
 	Release Op = "release"
 	// Begin lets Machine be interrupted: Kind, Reason, Deadline.
 	Begin Op = "begin"
@@ -127,11 +127,11 @@ const (
 	Resume Op = "resume"
 	// Undo gives all machines the last generation that was proven: Reason.
 	Undo Op = "undo"
-	// Resize goes on to Members.
+	// Resize sets the number of members: Members.
 	Resize Op = "resize"
 	// Done notes that the newest generation is true on all machines.
 	Done Op = "done"
-	// Ask asks the checks again.
+	// Ask runs the checks again.
 	Ask Op = "ask"
 )
 
@@ -152,7 +152,7 @@ type Plan struct {
 	Steps []Step
 	// Waits says, in one sentence, what holds up a change; empty where nothing waits.
 	Waits string
-	// Held says for what an interruption waits that may not end by itself, as a machine that fails.
+	// Held is set if the change waits for something that may need an operator, such as a failing machine.
 	Held string
 	// Wake is when the plan changes by the passing of time alone; zero means never.
 	Wake time.Time

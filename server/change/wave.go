@@ -11,7 +11,7 @@ import (
 // defaultWaves are one machine, then all others.
 var defaultWaves = []string{"1", "100%"}
 
-// UpTo returns how many machines of so many have begun after the next wave, where has of them have now.
+// UpTo returns how many of size machines have the change after the next wave, if has of them have it now.
 func UpTo(waves []string, size, has int) int {
 	if len(waves) == 0 {
 		waves = defaultWaves
@@ -23,7 +23,7 @@ func UpTo(waves []string, size, has int) int {
 	return min(sum, size)
 }
 
-// Waves returns in how many waves a change that has to be tried reaches so many machines.
+// Waves returns the number of waves that a change needs to reach size machines.
 func Waves(policy *provisionrv1.RolloutPolicy, size int) int {
 	n := 0
 	for has := 0; has < size; n++ {
@@ -45,7 +45,7 @@ func part(wave string, size int) int {
 	return max(1, n)
 }
 
-// within says whether a time is in one of the windows, and otherwise when the next begins. No windows are always open.
+// within reports whether now is inside a window, and otherwise when the next one opens. An empty list is always open.
 func within(windows []*provisionrv1.Window, now time.Time) (open bool, next time.Time) {
 	if len(windows) == 0 {
 		return true, time.Time{}
@@ -70,7 +70,7 @@ func within(windows []*provisionrv1.Window, now time.Time) (open bool, next time
 	return false, next
 }
 
-// on returns the window that begins so many days after a time; zero where none does.
+// on returns the window that opens day days after now, or zero times if none does.
 func on(w *provisionrv1.Window, now time.Time, day int) (from, to time.Time) {
 	date := now.AddDate(0, 0, day)
 	if len(w.GetDays()) > 0 {

@@ -1,18 +1,14 @@
-// Package dnszone derives the DNS zones of the cluster from its state.
+// Package dnszone derives the cluster's DNS zones from its state.
 //
-// What each server answers is a function of one snapshot: two servers at one version answer alike, under the serial of
-// the last change of names. A machine's address, its PTR and what its name says of it exist from the claim on; the names that
-// machines share - a pool's, its aliases and endpoints, those of roles - hold the ready ones, at most a fixed number of
-// them, which is chosen by rank. An address has exactly one PTR: that of the machine that claims it, else that of the first
-// static record with it.
+// The zones are a function of one snapshot, so servers at the same version give the same answers and serial. A machine's own
+// records exist as soon as it claims an address. Shared names (pools, aliases, endpoints, roles) list a bounded number of ready
+// machines, chosen by rank. An address has exactly one PTR: that of the machine that claims it, or else that of the first static
+// record with it.
 //
-// Zones are made in two ways, which agree: [Build] makes them whole, and a [Publisher] follows the rows that changes of names
-// have written ([state.Store.Changes]) to the names that may be different, and asks the same functions for these names
-// only. It builds anew where the zones themselves, networks or servers change, and where the state does not remember what has
-// changed.
+// A [Publisher] reads the changed rows from [state.Store.Changes] and recomputes only the names they affect. It rebuilds everything
+// when zones, networks or servers change, or when the change log no longer reaches back far enough. Both ways give the same zones.
 //
-// A zone that cannot be signed is left out of what a Publisher publishes, and the others go on; where signing takes long they do
-// not wait for it.
+// A zone that cannot be signed is left out, and one that is slow to sign does not delay the others.
 //
-// Serials never go back (RFC 1982): while a restored cluster has not begun its incarnation, what was published stays.
+// Serials never decrease (RFC 1982): after a restore, the old zones are served until the new incarnation has begun.
 package dnszone

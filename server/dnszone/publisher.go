@@ -107,12 +107,12 @@ func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 	serial := Serial(s.Cluster())
 	// RFC 1982 section 3.2. While a cluster is restored, its older state is there before its new serials.
 	if p.zones != nil && int32(serial-p.serial) < 0 {
-		p.cfg.Logger.Warn("dns zones wait for serials to go on", "serial", serial, "published", p.serial)
+		p.cfg.Logger.Warn("dns zones are not updated until the restore is complete", "serial", serial, "published", p.serial)
 		return nil
 	}
 	t, err := p.change(s, serial)
 	if err != nil {
-		p.cfg.Logger.Warn("dns zones are built anew after an error", "error", err)
+		p.cfg.Logger.Warn("dns zones are rebuilt after an error", "error", err)
 	}
 	if t == nil {
 		if t, err = p.build(s); err != nil {

@@ -19,7 +19,7 @@ type applier struct {
 	request *raftlogv1.Request
 	version *provisionrv1.Version
 	now     *timestamppb.Timestamp
-	// keep commits what a refused command did.
+	// keep commits the command's writes even though it returns an error.
 	keep bool
 	// names says that a name, an address or a ready membership changed.
 	names bool
@@ -40,7 +40,7 @@ func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *a
 	}
 }
 
-// finish writes what every request leaves behind.
+// finish records the request's result and advances the state's version and, if names changed, the zone index.
 func (a *applier) finish(err *errs.Error) {
 	if a.names {
 		if c := a.Cluster(); c != nil {
@@ -192,5 +192,5 @@ func clip(s string, n int) string { return text.Head(s, n) }
 
 func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// safeKey makes text fit to be part of a key, which ends at a zero byte.
+// safeKey replaces zero bytes, which terminate index keys.
 func safeKey(s string) string { return strings.ReplaceAll(s, "\x00", "\uFFFD") }

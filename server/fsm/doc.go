@@ -1,12 +1,12 @@
 // Package fsm applies log entries to the state. It is the only writer of the state.
 //
-// Apply is deterministic: it reads no clock, no randomness and no map in its own order, and does no I/O; time, ids and
-// secrets arrive inside the commands. The same log gives the same snapshot bytes on every member.
+// Apply is deterministic: it uses no clock, randomness, map order or I/O. Time, ids and secrets arrive inside the commands, so
+// the same log gives the same snapshot bytes on every member. The texts of events and errors are part of that state.
 //
-// A request applies whole or not at all, with one exception, which is stated at its place: a second key for a machine
-// quarantines the machine and is refused. A request id that was applied before changes nothing and has its first result.
+// Requests are atomic, with one exception: a second key for a machine is refused and also quarantines the machine. Repeating a
+// request id changes nothing and returns the original result.
 //
-// What a member does not understand (an entry that does not decode, an unknown command, a feature level above its own)
-// stops it: it reports the error once through Config.Fatal, applies nothing more and takes no more snapshots, so that
-// it can be upgraded and start again where it was. Bad commands are refused; they never stop or crash a member.
+// An entry that does not decode, an unknown command or a feature level that is too high stops the FSM. It reports the error once
+// through [FSM.OnFatal] and then applies nothing and takes no snapshots, so that the member can be upgraded and continue where it
+// stopped. Invalid commands are refused; they never stop or crash a member.
 package fsm

@@ -19,9 +19,9 @@ import (
 // MaxRequests bounds the requests of one log entry.
 const MaxRequests = 1024
 
-// Result is what became of one request.
+// Result is the outcome of one request.
 type Result struct {
-	// Version is the log position of the request; of the first one with its id, where it is a repetition.
+	// Version is the request's log position. A repeated request gets the position of the original.
 	Version *provisionrv1.Version
 	// Err says why the request was refused; nil if it was applied.
 	Err *errs.Error
@@ -43,7 +43,7 @@ func New(store *state.Store, level uint32, logger *slog.Logger) *FSM {
 	return &FSM{store: store, level: level, log: logger, fatal: func(error) {}}
 }
 
-// OnFatal sets what is called, once, when the FSM stops. It is called before anything is applied.
+// OnFatal sets the function to call, once, when the FSM stops. Call OnFatal before the first Apply.
 func (f *FSM) OnFatal(fatal func(error)) { f.fatal = fatal }
 
 // Stopped returns why the FSM stopped, or nil.
@@ -54,7 +54,7 @@ func (f *FSM) Stopped() error {
 	return nil
 }
 
-// Stop stops the FSM for a reason found outside, as a damaged log entry.
+// Stop stops the FSM for an external reason, such as a damaged log entry.
 func (f *FSM) Stop(err *errs.Error) { f.stop(err) }
 
 func (f *FSM) stop(err *errs.Error) {
@@ -65,14 +65,14 @@ func (f *FSM) stop(err *errs.Error) {
 	})
 }
 
-// Apply applies the entry at a log index and returns a result for each of its requests. It returns nil if the member
-// has stopped, now or before: what became of the requests is then for other members to say.
+// Apply applies the entry at a log index and returns one result per request. It returns nil if the FSM has stopped; other members
+// may still apply the entry.
 func (f *FSM) Apply(index uint64, entry []byte) (results []Result) {
 	if f.stopped.Load() != nil {
 		return nil
 	}
 	defer func() {
-		// A defect met by one entry would be met again at each start: stop where the cause is known.
+		// The same entry would panic again after every restart, so stop with an error that names it.
 		if r := recover(); r != nil {
 			results = nil
 			f.log.Error("applying the log panicked", "index", index, "stack", string(debug.Stack()))
@@ -126,7 +126,7 @@ func (f *FSM) request(index uint64, sub uint32, r *raftlogv1.Request) Result {
 	tx := f.store.Begin()
 	a := newApplier(tx, index, sub, r)
 	if first := a.repeated(); first != nil {
-		// The state is at this version all the same: readers wait for it.
+		// The version advances even so, because readers wait for it.
 		a.SetVersion(a.version)
 		if !f.commit(tx, index) {
 			return Result{}
@@ -172,7 +172,7 @@ func (a *applier) repeated() *Result {
 	return result
 }
 
-// Snapshot returns the state to store, or why there is none to trust.
+// Snapshot returns the state to persist. It fails if the FSM has stopped.
 func (f *FSM) Snapshot() (*state.Snapshot, error) {
 	if err := f.Stopped(); err != nil {
 		return nil, fmt.Errorf("cannot take a snapshot of a member that has stopped: %w", err)

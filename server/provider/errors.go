@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// Kind is the decision that an error of a provider asks for.
+// Kind classifies a provider's error by how the caller should react.
 type Kind string
 
 // The kinds. Every error that is not an *Error counts as Unknown.
@@ -44,7 +44,7 @@ var codeOf = map[Kind]codes.Code{
 	Held: codes.FailedPrecondition, Unknown: codes.Unavailable,
 }
 
-// Error is an error with the decision that it asks for. Message is lower case, without a full stop and without secrets.
+// Error is a provider's error. Message is lower case, without a full stop and without secrets.
 type Error struct {
 	Kind    Kind
 	Message string
@@ -104,8 +104,8 @@ func AfterOf(err error) time.Duration {
 	return 0
 }
 
-// FromRPC turns an error that came over gRPC back into an *Error. What carries no kind of ours, a broken connection for
-// one, is Unknown. Nil stays nil; context errors keep their identity for errors.Is.
+// FromRPC converts a gRPC error back into an *Error. Errors without a kind, such as a broken connection, become Unknown. Nil stays
+// nil, and context errors still match errors.Is.
 func FromRPC(err error) error {
 	if err == nil {
 		return nil

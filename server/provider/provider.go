@@ -1,9 +1,8 @@
-// Package provider is the contract between the control plane and what machines run on.
+// Package provider is the contract between the control plane and the clouds or hosts that run machines.
 //
-// Every call may be late or repeated and must be harmless then. Launch is idempotent by machine id and attempt. An error
-// never reads as absence: only a complete List without the machine, or a Terminate that succeeded, says that a machine is
-// not there. A provider waits for its [Limiter] before each call of its API, and for nothing else: it does not retry what
-// may have acted, but answers Unknown and is called again.
+// Every call must be safe to delay or repeat. Launch is idempotent by machine id and attempt. An error never means that a machine is
+// absent: only a complete List without it, or a successful Terminate, does. A provider waits for its [Limiter] before each API call.
+// It does not retry a call that may have taken effect; it returns Unknown and the caller retries.
 package provider
 
 import (
@@ -19,12 +18,12 @@ import (
 
 // Provider launches and terminates the machines of one cluster on one account, host or cloud.
 type Provider interface {
-	// List yields every instance that carries this cluster's tag, stopped ones included, and what an interrupted Launch or
-	// Terminate left of one, as a port or a disk of a machine that does not exist. A machine id that is yielded twice is a
-	// duplicate, for Prune. An error ends the sequence and makes all that was yielded incomplete.
+	// List yields every instance with this cluster's tag, including stopped ones and the leftovers of an interrupted Launch or
+	// Terminate, such as a port or a disk. A machine id that appears twice is a duplicate, which Prune removes. An error ends the
+	// sequence and marks the list as incomplete.
 	List(ctx context.Context) iter.Seq2[Instance, error]
-	// Resolve says what a wish comes to on this account. What can never be fulfilled is an Invalid error that names the
-	// nearest matches; what the quota does not allow is QuotaExceeded. It changes nothing.
+	// Resolve turns requirements into concrete choices of type, image and zone, without changing anything. It returns Invalid,
+	// naming the nearest matches, if they can never be met, and QuotaExceeded if the quota is too small.
 	Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error)
 	// Launch creates the machine as the committed choice says, or returns the instance that an earlier call for the same
 	// machine id and attempt created. NoCapacity, QuotaExceeded and Invalid say that nothing was created.
@@ -33,7 +32,7 @@ type Provider interface {
 	Terminate(ctx context.Context, machineID, providerID string) error
 	// Prune deletes every instance of the machine but the one with the provider's id keep, which must exist.
 	Prune(ctx context.Context, machineID, keep string) error
-	// EnsureNetwork makes the network usable for machines and returns its specification, completed by what it offers.
+	// EnsureNetwork sets the network up and returns its specification with the provider's values filled in.
 	EnsureNetwork(ctx context.Context, network *provisionrv1.Network) (*provisionrv1.NetworkSpec, error)
 	// Console returns the tail of the machine's console, at most 64 KiB.
 	Console(ctx context.Context, machineID, providerID string) (string, error)
@@ -47,25 +46,23 @@ type LaunchRequest struct {
 	UserData []byte
 }
 
-// DiskKeeper is implemented by providers whose disks may outlive their machine.
+// DiskKeeper is implemented by providers whose disks can outlive their machine.
 //
-// A kept disk belongs to a slot: (cluster, LaunchRequest.slot, number in hardware.disks) is its identity, and its tags say so.
-// For each number in LaunchRequest.kept_disks, Launch attaches the disk that exists, whatever became of the machines before;
-// only where a complete look finds none is one made, and made so that a repeated call finds it. Launch returns when all are
-// attached. A disk is made for an instance that exists or together with it, never before: an empty one would pin the slot to a
-// zone that may have no room.
+// A kept disk belongs to a slot. Its tags identify it by cluster, LaunchRequest.slot and position in hardware.disks. For each entry
+// of LaunchRequest.kept_disks, Launch attaches the existing disk. It creates one only if a complete search finds none, and in such a
+// way that a repeated call finds it. Launch returns when all are attached. A disk is never created before its instance, because it
+// would pin the slot to a zone that may have no capacity.
 //
-// A disk that exists is never deleted, replaced or made anew by Launch, Terminate or Prune. One that is smaller than the request
-// says is grown; what else differs, as a smaller size or another type, stays as the disk has it. One that is attached to another
-// instance that still exists is not taken away from it: Launch answers [Held] and says who has it. Two disks of one identity are
-// an Invalid error that names both: a person decides.
+// Launch, Terminate and Prune never delete or recreate a kept disk. A disk that is too small is grown; other differences are
+// ignored. If the disk is attached to another existing instance, Launch returns [Held] and names that instance. If two disks have
+// the same identity, it returns Invalid and names both, for an operator to choose.
 //
-// Terminate leaves kept disks, attached to nothing, and List does not show them.
+// Terminate leaves kept disks detached, and List does not show them.
 type DiskKeeper interface {
-	// KeptDisks returns the kept disks of a slot of this cluster, or of all for "". An error says nothing about any.
+	// KeptDisks returns the kept disks of a slot, or of the whole cluster if slot is "". An error does not mean that there are none.
 	KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error)
-	// DeleteKeptDisk deletes a kept disk by the provider's id, with all that is on it: a person has asked for it. An absent one
-	// is success; one that is attached is [Held]; a disk that is not kept, or another cluster's, is Invalid.
+	// DeleteKeptDisk deletes a kept disk and its data, at a user's request. Deleting an absent disk succeeds. It returns [Held] for
+	// an attached disk, and Invalid for one that is not a kept disk of this cluster.
 	DeleteKeptDisk(ctx context.Context, id string) error
 }
 
@@ -80,7 +77,8 @@ func KeptDisks(ctx context.Context, p Provider, slot string) ([]*provisionrv1.Ke
 // FirewallGroups is implemented by providers that filter in front of the machines. There is one group for each pool, and
 // its machines belong to it from their launch on.
 type FirewallGroups interface {
-	// EnsureFirewall makes the pool's group exist with exactly these rules, and with its labels. Groups that a rule names are made if need be.
+	// EnsureFirewall gives the pool's group exactly these rules and labels. It creates the group, and those that rules name, if
+	// needed.
 	EnsureFirewall(ctx context.Context, firewall Firewall) error
 	// PlanFirewall says what EnsureFirewall would change, one line each, as "allow tcp 22 from 0.0.0.0/0".
 	PlanFirewall(ctx context.Context, firewall Firewall) ([]string, error)
@@ -98,9 +96,9 @@ type Firewall struct {
 	Network *provisionrv1.Network
 	// Rules in order, without duplicates.
 	Rules []FirewallRule
-	// Labels are for the group's tags, where it has such.
+	// Labels become the group's tags, if the provider supports them.
 	Labels map[string]string
-	// Kept is for people: what the machines would let in and the group has to keep out, for it can only allow.
+	// Kept describes, for users, traffic that the machines accept but the group blocks, because groups have no deny rules.
 	Kept []string
 }
 
@@ -165,9 +163,9 @@ type Capabilities struct {
 	UserDataLimit int
 	// ManagedAddresses says that Provisionr assigns addresses within the network.
 	ManagedAddresses bool
-	// Adopted providers launch nothing: a person has their machines join, whenever that is.
+	// Adopted providers launch nothing: users join existing machines, without a deadline.
 	Adopted bool
-	// Grouped says that a host-bound provider has FirewallGroups, for those who reach it through its owner.
+	// Grouped tells other members that a host-bound provider implements FirewallGroups.
 	Grouped bool
 	// ListPage is how many instances one call of the provider's API lists. Zero: listing costs nothing.
 	ListPage int

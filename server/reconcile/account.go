@@ -12,8 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The least time that lists of one account take for each of their pages: with the machines of 10,000 unchanged the
-// account's API sees less than one request in a second, and few more while they change.
+// Minimum time between two lists, per page. With 10,000 unchanged machines the API gets less than one request a second.
 const (
 	steadyPage   = 3 * time.Second
 	changingPage = 500 * time.Millisecond
@@ -21,8 +20,7 @@ const (
 	listRest = 250 * time.Millisecond
 )
 
-// account is one provider as this term uses it: bounds of the calls in flight, and one goroutine that lists. How many calls
-// its API takes in a second is the provider's own affair.
+// account is a term's state for one provider: concurrency limits and the latest lists. Rate limiting is left to the provider.
 type account struct {
 	name string
 	// begins, launches and changes bound the calls in flight. They are apart: a launch may take minutes, and a deletion must
@@ -30,7 +28,7 @@ type account struct {
 	begins, launches, changes chan struct{}
 	// pausedUntil holds back all changing calls after the provider asked for it.
 	pausedUntil time.Time
-	// refused says what the credentials are refused for, by operation; listOp is that of lists.
+	// refused holds the authorization error of each operation that the provider rejects.
 	refused map[Op]string
 	// owner is the member that the provider runs on.
 	owner   string
@@ -38,7 +36,7 @@ type account struct {
 	// failing says since when there is no complete list.
 	failing Unanswered
 	groups  Groups
-	// pacing tells the lister how often to list; kick makes it list soon, regroup has the groups listed. All hold one value.
+	// pacing sets the lister's pace, kick requests an early list, and regroup a list of firewall groups. Each buffers one value.
 	pacing        chan pace
 	kick, regroup chan struct{}
 	pace          pace
@@ -47,7 +45,7 @@ type account struct {
 
 const listOp Op = "list"
 
-// pace is how often a provider is listed: at each interval, and not before the rest is over when kicked.
+// pace is the normal interval between lists, and the minimum rest before a list that was requested early.
 type pace struct{ interval, rest time.Duration }
 
 // listed is the outcome of one list.
@@ -56,7 +54,7 @@ type listed struct {
 	listing  Listing
 }
 
-// population is what is to be listed of a provider.
+// population summarizes a provider's machines, to choose how often to list them.
 type population struct {
 	machines int
 	// changing says that machines come or go, so that lists must be fresh.
@@ -93,18 +91,18 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 	return out
 }
 
-// follow keeps one account for every Provider object, and its lister as busy as its machines need.
-func (t *term) follow(ctx context.Context, s *state.Snapshot) {
+// syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed.
+func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 	all := populations(s)
 	for p := range s.Providers() {
 		name := p.GetMetadata().GetName()
 		a := t.accounts[name]
 		if a == nil {
-			a = t.open(ctx, name)
+			a = t.openAccount(ctx, name)
 			a.owner = spec.Owner(p)
 		}
 		if owner := spec.Owner(p); owner != a.owner {
-			t.moved(s, a, owner)
+			t.resetAccount(s, a, owner)
 		}
 		if wanted := t.paceOf(all[name], a.listing.Capabilities); wanted != a.pace {
 			a.pace = wanted
@@ -133,16 +131,16 @@ func (t *term) follow(ctx context.Context, s *state.Snapshot) {
 	})
 }
 
-// moved forgets what was there for a provider on its host before this one.
-func (t *term) moved(s *state.Snapshot, a *account, owner string) {
+// resetAccount drops what was known about a provider that has moved to another server.
+func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
 	a.owner, a.listing = owner, Listing{}
 	deleteIf(t.Ensured, func(name string) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
 	deleteIf(t.Firewalls, func(pool string) bool { return state.ProviderName(s.Pool(pool)) == a.name })
 	nudge(a.kick)
 }
 
-// open begins to use a provider.
-func (t *term) open(ctx context.Context, name string) *account {
+// openAccount creates a provider's account and starts its listers.
+func (t *term) openAccount(ctx context.Context, name string) *account {
 	ctx, stop := context.WithCancel(ctx)
 	a := &account{
 		name: name, stop: stop, refused: map[Op]string{}, pace: pace{t.ListInterval, listRest},
@@ -155,7 +153,7 @@ func (t *term) open(ctx context.Context, name string) *account {
 	return a
 }
 
-// nudge asks for something that is as good once as many times.
+// nudge signals a channel unless a signal is already pending.
 func nudge(kick chan<- struct{}) {
 	select {
 	case kick <- struct{}{}:
@@ -227,8 +225,8 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Li
 	return l, nil
 }
 
-// add adds an instance. Of several of one machine, one that lives stands for it, of these the one with the lowest id. Those
-// that live are remembered: one of them is to be left.
+// add adds an instance. Among duplicates, the live instance with the lowest id represents the machine, and all live ones are kept in
+// Duplicates for pruning.
 func (l *Listing) add(i provider.Instance) {
 	before, twice := l.Instances[i.MachineID]
 	if !twice {
@@ -254,8 +252,8 @@ func (l *Listing) add(i provider.Instance) {
 	}
 }
 
-// take makes a list the newest of its provider and keeps the clocks of absence.
-func (t *term) take(l *listed, err error) {
+// recordListing stores a provider's latest list, and tracks since when machines are down and instances are orphaned.
+func (t *term) recordListing(l *listed, err error) {
 	a := t.accounts[l.provider]
 	if a == nil {
 		return
@@ -263,7 +261,7 @@ func (t *term) take(l *listed, err error) {
 	if a.listing.Known && err != nil {
 		t.Logger.Warn("cannot list the provider's machines: their state is unknown", "provider", l.provider, "error", err)
 	}
-	t.authorized(a, listOp, err)
+	t.trackAuthorization(a, listOp, err)
 	a.listing = l.listing
 	if !l.listing.Known {
 		if a.failing.Since.IsZero() && err != nil {
@@ -297,8 +295,8 @@ func (t *term) take(l *listed, err error) {
 	})
 }
 
-// authorized keeps what the credentials of a provider are refused for, and says so once for each operation.
-func (t *term) authorized(a *account, op Op, err error) {
+// trackAuthorization tracks which operations the provider rejects as unauthorized, and records one event for each.
+func (t *term) trackAuthorization(a *account, op Op, err error) {
 	if provider.KindOf(err) != provider.Unauthorized {
 		if err == nil {
 			delete(a.refused, op)
@@ -306,7 +304,7 @@ func (t *term) authorized(a *account, op Op, err error) {
 		return
 	}
 	if _, said := a.refused[op]; !said {
-		t.retain(&provisionrv1.Event{
+		t.queueEvent(&provisionrv1.Event{
 			Reason: "ProviderUnauthorized", Warning: true, Message: "provider " + a.name + " refuses the credentials: " + err.Error(),
 		})
 	}

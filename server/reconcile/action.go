@@ -40,32 +40,32 @@ const (
 	HandOver Op = "hand over"
 	// Notice records what a provider has announced: Machine, Notice.
 	Notice Op = "notice"
-	// EnsureFirewall makes a pool's firewall group right: Pool, Provider, Generation, Firewall, Ensured.
+	// EnsureFirewall creates or updates a pool's firewall group: Pool, Provider, Generation, Firewall, Ensured.
 	EnsureFirewall Op = "ensure firewall"
-	// DeleteFirewall deletes the firewall group of a pool that is no more: Pool, Provider.
+	// DeleteFirewall deletes the firewall group of a deleted pool: Pool, Provider.
 	DeleteFirewall Op = "delete firewall"
-	// Reboot has a machine boot again: Machine, BootID, Reason, and Deadline where it is not committed yet.
+	// Reboot reboots a machine: Machine, BootID, Reason, and Deadline if the reboot is not committed yet.
 	Reboot Op = "reboot"
 	// Release gives a pool's newest generation to machines, or to all where none is named: Pool, Generation, Machines.
 	Release Op = "release"
 	// BeginTurn lets a machine interrupt what it serves: Pool, Machine, Reason, Deadline. EndTurn ends that: Pool, Machine, Since.
 	BeginTurn Op = "begin turn"
 	EndTurn   Op = "end turn"
-	// Steer changes how a rollout goes on: Pool, Steer.
+	// Steer halts, resumes, resizes or completes a rollout: Pool, Steer.
 	Steer Op = "steer"
-	// Undo gives a pool what it was when it was last proven: Pool, Generation, Reason.
+	// Undo reverts a pool to its last proven generation: Pool, Generation, Reason.
 	Undo Op = "undo"
-	// Examine asks a pool's machines its checks: Pool.
+	// Examine runs a pool's checks on its machines: Pool.
 	Examine Op = "examine"
 	// Leave runs the command before a machine goes: Pool, Machine, Since, Deadline.
 	Leave Op = "leave"
-	// UpgradeAgent has an agent take the place of itself by the program that the servers have: Pool, Machine.
+	// UpgradeAgent upgrades an agent to the servers' agent binary: Pool, Machine.
 	UpgradeAgent Op = "upgrade agent"
 	// Reap deletes an instance that no record explains: Machine, Provider, ProviderID.
 	Reap Op = "reap"
 	// Forget removes the record of a machine that is gone: Machine.
 	Forget Op = "forget"
-	// Say records an event: Event. The loop says the same thing about the same machine or pool once in ten minutes.
+	// Say records an event: Event. Identical events are recorded at most once in ten minutes.
 	Say Op = "say"
 )
 
@@ -81,7 +81,7 @@ type Action struct {
 	ProviderID string
 	Attempt    uint32
 	Deadline   time.Time
-	// AsHeir has Create make an heir; Heir is the heir that HandOver gives the slot to.
+	// AsHeir makes Create create an heir. Heir is the machine to which HandOver gives the slot.
 	AsHeir bool
 	Heir   string
 	// BootID is the boot that Reboot ends.
@@ -95,7 +95,7 @@ type Action struct {
 	Machines []string
 	Since    *timestamppb.Timestamp
 	Steer    *raftlogv1.SteerRollout
-	// Later has Reboot commit only: the machine is asked once it has left its work.
+	// Later makes Reboot only commit the intent. The agent is asked after the machine has drained.
 	Later bool
 }
 
@@ -124,7 +124,7 @@ func (a Action) Key() string {
 func (a Action) retryKey() string {
 	key := a.Key() + "/" + string(a.Op) + "/" + state.PhaseName(a.Phase.GetTo())
 	if a.Attempt != 0 {
-		// What one attempt met says nothing of the next.
+		// Each attempt has its own back-off.
 		key += fmt.Sprintf("/%d", a.Attempt)
 	}
 	return key

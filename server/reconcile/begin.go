@@ -17,8 +17,8 @@ import (
 // resolveTimeout bounds the wait for an offer.
 const resolveTimeout = time.Minute
 
-// begin asks the provider what the pool's wishes come to now, and commits the complete request for the machine's next
-// attempt with the first choice that is not known to be out of capacity. It changes nothing at the provider.
+// begin resolves the machine's requirements at the provider and commits the launch request for its next attempt, with the first
+// choice that is not known to be sold out. It changes nothing at the provider.
 func (c caller) begin(ctx context.Context, a Action) result {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -70,7 +70,7 @@ func (c caller) begin(ctx context.Context, a Action) result {
 	return result{err: err}
 }
 
-// wishOf is what a machine is to be, for a provider. It counts the machines of the pool that are yet to be launched.
+// wishOf returns a machine's requirements for Resolve. Count is the number of the pool's machines still to be launched.
 func wishOf(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.Wish {
 	spec := m.GetSpec()
 	wish := &provisionrv1.Wish{
@@ -85,12 +85,12 @@ func wishOf(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine)
 	return wish
 }
 
-// beginFailed decides by the error's kind: what can never be had fails the machine, for all else it waits and says why.
+// beginFailed fails the machine if its requirements can never be met. Otherwise the machine waits and shows the reason.
 func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	ctx = context.WithoutCancel(ctx)
 	switch provider.KindOf(err) {
 	case provider.Invalid:
-		set := setPhase(m, failed, "the provider cannot have it: "+err.Error(), time.Time{})
+		set := setPhase(m, failed, "the provider cannot supply it: "+err.Error(), time.Time{})
 		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
 		return result{err: c.propose(ctx, phaseCommand(set))}
 	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
@@ -110,7 +110,7 @@ func (c caller) delayed(m *provisionrv1.Machine, err error) *provisionrv1.Event 
 
 func kindName(err error) string { return strings.ReplaceAll(string(provider.KindOf(err)), "_", " ") }
 
-// wait says on the record why a machine does not go on, where it does not say so already. Nothing depends on it.
+// wait shows in the machine's status why it is waiting. This is best effort.
 func (c caller) wait(ctx context.Context, m *provisionrv1.Machine, err error) {
 	c.waitFor(ctx, m, kindName(err)+": "+err.Error())
 }

@@ -10,31 +10,31 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// budget bounds what repair, rollout and all else take away from a pool together.
+// budget limits how many machines of a pool repairs and rollouts together may take out of service.
 type budget struct {
 	pool   *provisionrv1.Pool
 	safety safety
-	// slots are the indexes that the pool has members for, as far as they have machines.
+	// slots holds the pool's member slots that have at least one machine, by index.
 	slots map[uint32]*slot
 	// failures counts the machines that failed to come up, by index and generation.
 	failures map[try]int
-	// tried are the indexes whose last machine had the newest generation before the others.
+	// tried marks the slots whose machine received the newest generation in an early wave.
 	tried map[uint32]bool
-	// past are the earlier generations of the pool that were looked at.
+	// past caches earlier generations of the pool.
 	past map[uint64]*provisionrv1.Pool
-	// unready is how many slots have no ready machine, leaving how many machines there are beyond the members.
+	// unready counts slots without a ready machine. leaving counts machines in slots that were scaled away.
 	unready, leaving int
-	// leavers are the machines beyond the members that served, and go once the others do without them.
+	// leavers are scaled-away machines that keep running until the remaining members are reconfigured.
 	leavers []*provisionrv1.Machine
-	// replacing is how many slots are on their way from a machine that was taken away to a ready one.
+	// replacing counts slots whose machine was removed and whose replacement is not ready yet.
 	replacing int
-	// taken is how many machines that serve this plan takes away for their heirs.
+	// taken counts the ready machines that hand over to their heirs in this plan.
 	taken int
-	// lost machines serve nobody.
+	// lost holds the machines that are out of service and queued for replacement.
 	lost []candidate
 }
 
-// try is a machine for an index, made for a generation.
+// try identifies the attempts to fill one slot with one generation.
 type try struct {
 	index      uint32
 	generation uint64
@@ -46,7 +46,7 @@ type candidate struct {
 	since   time.Time
 }
 
-// newBudget looks at a pool's machines. Which of them hold slots, p.holders says, which are heirs, p.heirs.
+// newBudget counts a pool's unavailable machines. p.holders and p.heirs must be set for that pool.
 func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) *budget {
 	b := &budget{
 		pool: pool, safety: safetyOf(pool), slots: map[uint32]*slot{}, failures: map[try]int{}, tried: map[uint32]bool{}, past: map[uint64]*provisionrv1.Pool{},
@@ -104,13 +104,13 @@ func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Ma
 				b.replacing++
 			}
 		}
-		p.succession(b, s)
+		p.checkNeedsHeir(b, s)
 	}
 	return b
 }
 
-// at returns the pool as it was at a generation.
-func (b *budget) at(p *planner, generation uint64) *provisionrv1.Pool {
+// poolAt returns the pool as it was at a generation.
+func (b *budget) poolAt(p *planner, generation uint64) *provisionrv1.Pool {
 	if generation == b.pool.GetMetadata().GetGeneration() {
 		return b.pool
 	}
@@ -120,13 +120,13 @@ func (b *budget) at(p *planner, generation uint64) *provisionrv1.Pool {
 	return b.past[generation]
 }
 
-// of returns the pool as a machine is to know it.
-func (b *budget) of(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
-	return b.at(p, state.Wanted(b.pool, m))
+// poolFor returns the pool at the machine's target generation.
+func (b *budget) poolFor(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+	return b.poolAt(p, state.Wanted(b.pool, m))
 }
 
-// generationOf returns the generation that the next machine of an index is made for: the settled one, unless the one before tried the
-// newest, or did not come up with another, which may be what the newest mends.
+// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
+// the newest, or failed to come up with the settled one, which the newest may fix.
 func (b *budget) generationOf(index uint32) uint64 {
 	newest, settled := b.pool.GetMetadata().GetGeneration(), state.Wanted(b.pool, nil)
 	if newest != settled && b.pool.GetRollout().GetHalted() == "" && (b.tried[index] || b.failures[try{index, settled}] > 0) {
@@ -167,15 +167,15 @@ func (b *budget) queueIfLost(p *planner, m *provisionrv1.Machine) {
 		b.lost = append(b.lost, candidate{m, "the agent is silent and the provider says that it does not run", seen.SilentSince})
 	case !seen.Unsure && p.passed(status.GetDeadline()) && silentFor(hardSilence*b.safety.silentAfter):
 		if why := p.spared(b, m); why != "" {
-			p.say("RepairHeld", b.pool.GetMetadata().GetName(), nil, why)
+			p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, why)
 			return
 		}
 		b.lost = append(b.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
 	}
 }
 
-// retryAfter is how long a failed machine stays before it is replaced: longer with each failure of its slot with the same
-// generation. Another one deserves a new try at once.
+// retryAfter returns how long a failed machine is kept before it is replaced. The delay grows with each failure of the same slot and
+// generation; a new generation is tried immediately.
 func (b *budget) retryAfter(m *provisionrv1.Machine) time.Duration {
 	made := try{m.GetSpec().GetIndex(), m.GetSpec().GetPoolGeneration()}
 	if made.generation != b.generationOf(made.index) {
@@ -184,13 +184,13 @@ func (b *budget) retryAfter(m *provisionrv1.Machine) time.Duration {
 	return backoff(b.failures[made], 10*time.Second, 10*time.Minute)
 }
 
-// spend takes away what the budget allows: the longest lost first, then what is to be changed. What has an heir, or may
-// have one, waits for it; a lost machine's takes over at once.
+// spend plans as many replacements and changes as the budget allows, longest-lost machines first. A machine with an heir waits for
+// the heir, unless it is unreachable: then the heir takes over immediately.
 func (b *budget) spend(p *planner) {
 	slices.SortStableFunc(b.lost, func(x, y candidate) int {
 		return cmp.Or(x.since.Compare(y.since), cmp.Compare(x.machine.GetSpec().GetIndex(), y.machine.GetSpec().GetIndex()))
 	})
-	b.inherit(p)
+	b.planHeirs(p)
 	held := 0
 	for _, c := range b.lost {
 		s := b.slots[c.machine.GetSpec().GetIndex()]
@@ -208,9 +208,9 @@ func (b *budget) spend(p *planner) {
 		p.move(c.machine, terminating, "replaced: "+c.why, time.Time{})
 	}
 	if held > 0 {
-		p.say("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
-			"more machines must be replaced than max_unavailable (%d) allows at once: the others wait", b.safety.maxUnavailable))
+		p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
+			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", b.safety.maxUnavailable))
 	}
-	b.heed(p)
-	b.change(p)
+	b.upgradeOldAgents(p)
+	b.planRollout(p)
 }

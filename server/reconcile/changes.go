@@ -11,15 +11,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// change plans how the pool's changes reach its machines, and which of them may interrupt what it serves.
-func (b *budget) change(p *planner) {
-	plan := b.asChanged(p).Plan(p.now)
+// planRollout turns the steps that package change plans for the pool into actions.
+func (b *budget) planRollout(p *planner) {
+	plan := b.rolloutInput(p).Plan(p.now)
 	if !plan.Wake.IsZero() {
 		p.due(plan.Wake)
 	}
 	name, generation := b.pool.GetMetadata().GetName(), b.pool.GetMetadata().GetGeneration()
 	if plan.Held != "" {
-		p.say("ChangeHeld", name, nil, "a change waits: "+plan.Held)
+		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
 	}
 	steer := func(s *raftlogv1.SteerRollout) {
 		s.Pool, s.Generation = name, generation
@@ -49,16 +49,16 @@ func (b *budget) change(p *planner) {
 	}
 }
 
-// interrupt gives a machine its turn, in the way that fits what is to be done.
+// interrupt starts a machine's turn: a replacement, a reboot or a change in place.
 func (b *budget) interrupt(p *planner, s change.Step) {
 	m := p.Snapshot.Machine(s.Machine)
 	switch s.Kind {
 	case change.Replace:
-		p.takeAway(b, m, "replaced: "+s.Reason, true)
+		p.removeMachine(b, m, "replaced: "+s.Reason, true)
 	case change.Reboot:
 		a := Action{
 			Op: Reboot, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
-			Deadline: p.now.Add(RebootDeadline), Later: b.leaves(p),
+			Deadline: p.now.Add(RebootDeadline), Later: b.needsDrain(p),
 		}
 		if a.Later {
 			a.Deadline = a.Deadline.Add(maxDrain + leaveWithin(b.pool.GetSpec().GetRollout()))
@@ -69,33 +69,33 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 	}
 }
 
-// asChanged is the pool as package change sees it.
-func (b *budget) asChanged(p *planner) change.Pool {
+// rolloutInput builds the input for package change.
+func (b *budget) rolloutInput(p *planner) change.Pool {
 	c := change.Of(p.Snapshot, b.pool)
 	c.Leaving, c.Taken, c.Health = b.leaving, b.taken, p.Health[c.Name]
-	c.Done = c.Done || !p.tells
+	c.Done = c.Done || !p.hasTurns
 	for number := range state.Numbers(b.pool) {
-		c.Slots = append(c.Slots, b.slotAsChanged(p, number))
+		c.Slots = append(c.Slots, b.rolloutSlot(p, number))
 	}
 	for _, m := range b.leavers {
-		if done, _ := p.hasLeft(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
+		if done, _ := p.drained(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
 			c.Leaver = m.GetSpec().GetSlot()
 		}
 	}
 	return c
 }
 
-// whole says whether all members of the pool are right, with nothing left to do.
-func (b *budget) whole(p *planner) bool {
-	return !slices.ContainsFunc(b.asChanged(p).Slots, func(s change.Slot) bool { return !s.Right || s.Turn != nil })
+// allUpToDate reports whether every member of the pool is up to date and none has a turn.
+func (b *budget) allUpToDate(p *planner) bool {
+	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s change.Slot) bool { return !s.Right || s.Turn != nil })
 }
 
-func (b *budget) slotAsChanged(p *planner, index uint32) change.Slot {
+func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 	s := b.slots[index]
 	if s == nil {
 		s = &slot{}
 	}
-	out := change.Slot{Name: fmt.Sprintf("%s-%d", b.pool.GetMetadata().GetName(), index), Index: index, Wanted: b.generationOf(index), Served: !p.tells || p.served[index]}
+	out := change.Slot{Name: fmt.Sprintf("%s-%d", b.pool.GetMetadata().GetName(), index), Index: index, Wanted: b.generationOf(index), Served: !p.hasTurns || p.served[index]}
 	m := s.holder
 	if m == nil {
 		return out
@@ -112,21 +112,21 @@ func (b *budget) slotAsChanged(p *planner, index uint32) change.Slot {
 		return out
 	}
 	settled := p.settled(m)
-	out.Heedless = p.tells && !status.GetAgent().GetTakesTurns()
+	out.Heedless = p.hasTurns && !status.GetAgent().GetTakesTurns()
 	out.Wanted, out.Proven, out.ProvenAt = state.Wanted(b.pool, m), status.GetProvenGeneration(), status.GetProvenAt().AsTime()
-	if !p.tells {
+	if !p.hasTurns {
 		out.Proven = out.Wanted // nobody writes it down
 	}
 	out.Reported, out.Turn = status.GetAgent().GetReported().AsTime(), status.GetTurn()
 	if w, ok := p.works[id]; ok && w.Settles {
-		// What the pool's checks said before a run was done with the machine says nothing of it now.
+		// Check results from before the workflow step ended are stale.
 		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
 	}
 	out.Away = status.GetReboot() != nil
-	// What an agent without turns is at may interrupt something.
-	out.Ready = phase == ready && (settled || p.tells && !out.Heedless)
+	// An agent that predates turns may interrupt its service whenever it converges.
+	out.Ready = phase == ready && (settled || p.hasTurns && !out.Heedless)
 	out.Served = out.Served || phase == ready
-	// Of one that has just come back nobody knows whether it serves, nor what an agent without turns is at.
+	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
 	if !p.busy[id] && (out.Ready || phase == degraded) {
 		out.Want = b.want(p, s)
 	}
@@ -137,7 +137,7 @@ func (b *budget) slotAsChanged(p *planner, index uint32) change.Slot {
 	case status.GetAgent().GetFailed():
 		out.Failing, out.Since = status.GetAgent().GetMessage(), p.recall(id).BehindSince
 	case phase == ready && settled && p.behind(b, m):
-		if v, why := p.judge(b.of(p, m), m); v == unmet {
+		if v, why := p.judge(b.poolFor(p, m), m); v == unmet {
 			out.Failing, out.Since = why, later(p.recall(id).BehindSince, status.GetAgent().GetReported().AsTime())
 		}
 	}
@@ -147,7 +147,7 @@ func (b *budget) slotAsChanged(p *planner, index uint32) change.Slot {
 	return out
 }
 
-// want says what of a machine's service is to be interrupted, and why.
+// want returns the interruption that a slot's machine needs, if any.
 func (b *budget) want(p *planner, s *slot) change.Want {
 	m := s.holder
 	status := m.GetStatus()
@@ -155,7 +155,7 @@ func (b *budget) want(p *planner, s *slot) change.Want {
 		return wantOf(w, m)
 	}
 	if why := p.outdated(b, m); why != "" {
-		// One that does not serve is repaired, and one that is to have an heir waits for it.
+		// A machine that is not ready is left to repair, and one that gets an heir waits for it.
 		if status.GetPhase() != ready || s.heir != nil || s.outdated != "" || s.noticed != "" {
 			return change.Want{}
 		}
@@ -170,7 +170,7 @@ func (b *budget) want(p *planner, s *slot) change.Want {
 	return change.Want{}
 }
 
-// wantOf is what a run of a workflow wants to interrupt on a machine. A machine that has booted or gone since is not asked again.
+// wantOf returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
 func wantOf(w state.Work, m *provisionrv1.Machine) change.Want {
 	reason := fmt.Sprintf("step %s of run %s", w.Step.GetName(), w.Run.GetMetadata().GetName())
 	switch {

@@ -46,14 +46,14 @@ func (p *planner) stay(m *provisionrv1.Machine, why string) {
 	}
 }
 
-// hindered has a pending machine say why what must come before its launch fails.
-func (p *planner) hindered(m *provisionrv1.Machine, what string, a Action) {
+// showObstacle shows in a pending machine's status why an action that its launch depends on fails.
+func (p *planner) showObstacle(m *provisionrv1.Machine, what string, a Action) {
 	if why := p.Blocked[a.Key()]; why != "" {
 		p.stay(m, what+": "+why)
 	}
 }
 
-// reachable leaves of an offer what is in the zone of the disks that the machine is to have.
+// reachable narrows an offer to the zone of the machine's kept disks.
 func reachable(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, offer *provisionrv1.Offer) (*provisionrv1.Offer, error) {
 	kept := state.KeptDisks(m.GetSpec().GetHardware())
 	if len(kept) == 0 {
@@ -78,7 +78,7 @@ func reachable(ctx context.Context, p provider.Provider, m *provisionrv1.Machine
 			}
 		}
 		if len(there) == 0 {
-			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) is in zone %s, and machines are offered in %s: let the pool's placement have the disk's zone",
+			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) is in zone %s, and machines are offered in %s: add the disk's zone to the pool's placement",
 				d.GetNumber(), m.GetSpec().GetSlot(), d.GetId(), d.GetZone(), strings.Join(zones, ", "))
 		}
 		within.Choices = there

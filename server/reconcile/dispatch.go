@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// dispatch starts what is not at work yet, may be tried and fits the bounds. What does not fit is planned again when a
-// result makes room. It returns when to plan again for the sake of retries.
+// dispatch starts every action that is not in flight, backing off or over a concurrency limit; the rest are planned again later. It
+// returns wake, or the time of the next retry if that is earlier.
 func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) time.Time {
 	now := time.Now()
 	later := func(at time.Time) {
@@ -20,7 +20,7 @@ func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) t
 		planned[a.retryKey()] = true
 		if w, busy := t.inFlight[key]; busy {
 			if w.action.Op == Launch && a.Op != Launch {
-				// The machine is not wanted any more: what follows waits for the call's return, so the call is cut off.
+				// The machine is no longer wanted. Cancel the launch, since the next action has to wait for it.
 				w.cancel()
 			}
 			continue
@@ -63,7 +63,7 @@ func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) t
 	return wake
 }
 
-// boundOf returns the slots that calls of the action's kind share at its provider, and until when it is held back.
+// boundOf returns the semaphore that limits this kind of call at the provider, and until when such calls are paused.
 func (t *term) boundOf(a Action) (chan struct{}, time.Time) {
 	account := t.accounts[a.Provider]
 	if account == nil {

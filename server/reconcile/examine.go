@@ -84,6 +84,6 @@ func (c caller) undo(ctx context.Context, a Action) error {
 	}
 	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: &provisionrv1.Event{
 		Reason: "RolloutUndone", Warning: true, Pool: a.Pool,
-		Message: "the pool is what it was at its last proven generation again: " + a.Reason,
+		Message: "the pool was reverted to its last proven generation: " + a.Reason,
 	}}}})
 }

@@ -76,7 +76,7 @@ func (c caller) execute(ctx context.Context, a Action) result {
 	return result{err: err}
 }
 
-// command is what an action without a call proposes.
+// command returns the log command for an action that calls no provider or agent.
 func (c caller) command(a Action) (*raftlogv1.Command, error) {
 	switch a.Op {
 	case Create:
@@ -137,7 +137,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	if err != nil {
 		return result{err: err}
 	}
-	// Read after the verification: nothing that an earlier leader decided is missing.
+	// Reading after the verification ensures that all decisions of earlier leaders are visible.
 	m := c.Store.Read().Machine(a.Machine)
 	deadline := m.GetStatus().GetDeadline()
 	if m.GetStatus().GetPhase() != launching || m.GetStatus().GetAttempt() != a.Attempt || deadline == nil || !time.Now().Before(deadline.AsTime()) {
@@ -169,7 +169,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 		set.Address = address.String()
 		set.Address6 = address6(instance)
 	}
-	// An answer is remembered by the provider's id, so there is always one.
+	// A provider id marks the launch as answered, so it must not be empty.
 	set.ProviderId = cmp.Or(instance.ProviderID, a.Machine)
 	if err := c.propose(context.WithoutCancel(ctx), phaseCommand(set)); err != nil {
 		return c.notRecorded(context.WithoutCancel(ctx), m, err)
@@ -178,18 +178,17 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	return result{}
 }
 
-// launchFailed decides by the error's kind. What can never succeed fails the machine; all else is tried again until the
-// deadline.
+// launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
 func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	r := result{err: err, event: c.delayed(m, err)}
 	switch provider.KindOf(err) {
 	case provider.Invalid:
 		set := setPhase(m, failed, "the provider refuses it: "+err.Error(), time.Time{})
 		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
-		// The choice may name what is no more, as a group that somebody deleted.
+		// The cached offer may name something that no longer exists, such as a deleted group.
 		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
 	case provider.NoCapacity, provider.QuotaExceeded:
-		// Nothing was made, so the next choice may be taken: a person hears of it when there is none.
+		// Nothing was created, so the next choice can be tried. Users are warned only when no choice is left.
 		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
 		return result{err: err, refused: true}
 	case provider.Unauthorized, provider.Held:
@@ -198,14 +197,14 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 	return r
 }
 
-// notRecorded says on the machine why the provider's answer cannot be recorded, where that is the state's decision.
+// notRecorded shows in the machine's status why the state machine rejected the provider's answer.
 func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	switch errs.KindOf(err) {
 	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
-		c.waitFor(ctx, m, "the provider has made it, and it cannot be recorded: "+err.Error())
+		c.waitFor(ctx, m, "the instance was created but cannot be recorded: "+err.Error())
 		return result{err: err, event: &provisionrv1.Event{
 			Reason: "LaunchDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: m.GetMetadata().GetName(),
-			Slot: m.GetSpec().GetSlot(), Message: "the provider has made it, and it cannot be recorded: " + err.Error(),
+			Slot: m.GetSpec().GetSlot(), Message: "the instance was created but cannot be recorded: " + err.Error(),
 		}}
 	}
 	return result{err: err}
@@ -215,7 +214,7 @@ func phaseCommand(set *raftlogv1.SetPhase) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: set}}
 }
 
-// terminate deletes at the provider. For a reaped instance it looks once more whether a record explains it by now.
+// terminate deletes a machine or an orphan at the provider, after checking that the current state still calls for it.
 func (c caller) terminate(ctx context.Context, a Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()

@@ -41,9 +41,9 @@ type Groups struct {
 	Pools []string
 }
 
-// firewalls has the group of every pool made as its firewall says, where the provider has groups, and those of pools that
+// planFirewalls has the group of every pool made as its firewall says, where the provider has groups, and those of pools that
 // are no more deleted.
-func (p *planner) firewalls() {
+func (p *planner) planFirewalls() {
 	for pool := range p.Snapshot.Pools() {
 		name, providerName := pool.GetMetadata().GetName(), state.ProviderName(pool)
 		listing := p.Listings[providerName]

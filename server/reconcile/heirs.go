@@ -17,24 +17,23 @@ const (
 	noticeAhead = 10 * time.Minute
 )
 
-// nameProofs are what an heir cannot prove of itself before it has the name. What a machine proves of its peers is none of
-// its own proofs.
+// nameProofs are the assumptions that an heir cannot prove until it holds the slot's name.
 var nameProofs = []string{"dns.forward", "dns.reverse"}
 
-// slot is an index of a pool as it is now.
+// slot describes the machines at one index of a pool.
 type slot struct {
-	// holder has the name, heir is to have it; nil where there is none.
+	// holder has the slot's name and heir will take it over. Either may be nil.
 	holder, heir *provisionrv1.Machine
 	// former says that another machine of the slot is gone or on its way out; leaving counts those that still exist.
 	former  bool
 	leaving int
-	// noticed and outdated say why the holder is to have an heir; see planner.succession.
+	// noticed and outdated are the reasons why the holder needs an heir.
 	noticed, outdated string
 	// prepared says that the heir has nothing left to prove but the name.
 	prepared bool
 }
 
-// living says that the heir may still come up.
+// living reports whether the heir can still become ready.
 func (s *slot) living() bool {
 	switch s.heir.GetStatus().GetPhase() {
 	case pending, launching, booting, joining, converging:
@@ -43,8 +42,8 @@ func (s *slot) living() bool {
 	return false
 }
 
-// succession says why the holder of a slot is to be replaced by an heir, if it is.
-func (p *planner) succession(b *budget, s *slot) {
+// checkNeedsHeir sets s.noticed and s.outdated if the slot's holder needs an heir.
+func (p *planner) checkNeedsHeir(b *budget, s *slot) {
 	if s.holder == nil || alone(b.pool, s.holder) {
 		return
 	}
@@ -54,14 +53,14 @@ func (p *planner) succession(b *budget, s *slot) {
 		}
 	}
 	if b.safety.maxSurge > 0 {
-		// An heir that is there stays while its holder comes and goes.
+		// Keep an existing heir even while its holder is unreachable.
 		if phase := s.holder.GetStatus().GetPhase(); phase == ready || phase == degraded || s.heir != nil {
 			s.outdated = p.outdated(b, s.holder)
 		}
 	}
 }
 
-// serves says that the holder does its work, or might again by itself.
+// serves reports whether the holder is in service or could recover by itself.
 func (s *slot) serves() bool {
 	switch s.holder.GetStatus().GetPhase() {
 	case failed, draining, terminating:
@@ -79,11 +78,11 @@ func (p *planner) handOver(s *slot, reason string) {
 	})
 }
 
-// heir plans the next step of an heir; it has not been judged unwanted.
-func (p *planner) heir(b *budget, s *slot) {
+// planHeir plans the next step of a slot's heir.
+func (p *planner) planHeir(b *budget, s *slot) {
 	m, status := s.heir, s.heir.GetStatus()
 	if s.serves() && s.noticed == "" && s.outdated == "" {
-		p.move(m, terminating, "no heir is needed any more", time.Time{})
+		p.move(m, terminating, "this replacement is no longer needed", time.Time{})
 		return
 	}
 	if !s.serves() && s.living() {
@@ -95,24 +94,24 @@ func (p *planner) heir(b *budget, s *slot) {
 	}
 	switch status.GetPhase() {
 	case pending:
-		p.begin(b, m)
+		p.beginLaunch(b, m)
 	case launching:
 		p.launch(b, m)
 	case booting, joining:
-		p.comingUp(b, m)
+		p.planStartup(b, m)
 	case converging:
 		if p.prepared(b, m) {
 			s.prepared = true
 			return
 		}
-		p.comingUp(b, m)
+		p.planStartup(b, m)
 	case unreachable:
 		seen, known := p.Presence[m.GetMetadata().GetName()]
 		switch {
 		case seen.Connected:
 			p.move(m, converging, "the agent is back", p.now.Add(b.safety.convergeDeadline))
 		case known && p.due(seen.SilentSince.Add(b.safety.silentAfter)) && p.spared(b, m) == "":
-			p.move(m, terminating, "an heir whose agent is silent", time.Time{})
+			p.move(m, terminating, "the agent of this replacement is silent", time.Time{})
 		}
 	case failed:
 		b.replaceFailed(p, m)
@@ -121,8 +120,8 @@ func (p *planner) heir(b *budget, s *slot) {
 	}
 }
 
-// prepared says that an heir lacks nothing but the name: its agent is connected and has converged to what it would be given
-// now, and all that it has proven of itself holds, but for what depends on who has the name.
+// prepared reports whether an heir can take over: its agent is connected and has converged, and all its own proofs hold except
+// nameProofs.
 func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
 	if !p.Presence[id].Connected || p.outdated(b, m) != "" || p.duplicated(m) || !p.converged(m) {
@@ -141,9 +140,9 @@ func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
 	return own > 0
 }
 
-// inherit plans the heirs of a pool and their succession. Those of machines whose end is announced come first: they count
-// with all others that are being replaced against what may be away at once, but one is always made.
-func (b *budget) inherit(p *planner) {
+// planHeirs plans to create heirs and to hand slots over to them. Heirs for machines that the provider will reclaim count against
+// maxUnavailable, but one is always allowed. Other heirs count against maxSurge.
+func (b *budget) planHeirs(p *planner) {
 	limit := max(1, b.safety.maxUnavailable)
 	announced, surge := 0, 0
 	for _, s := range b.slots {
@@ -163,7 +162,7 @@ func (b *budget) inherit(p *planner) {
 		switch {
 		case s == nil || s.holder == nil || !s.serves():
 		case s.heir != nil:
-			b.succeed(p, s, limit)
+			b.promoteHeir(p, s, limit)
 		case s.noticed != "" && announced > 0 && b.replacing >= limit:
 			held++
 		case s.noticed != "":
@@ -176,8 +175,8 @@ func (b *budget) inherit(p *planner) {
 		}
 	}
 	if held > 0 {
-		p.say("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
-			"the end of more machines is announced than max_unavailable (%d) allows to replace at once: the others wait", b.safety.maxUnavailable))
+		p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
+			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", b.safety.maxUnavailable))
 	}
 }
 
@@ -187,9 +186,9 @@ func (b *budget) makeHeir(p *planner, index uint32) {
 	})
 }
 
-// succeed has an heir that is prepared take over: at once where the holder's end is announced or it serves badly, else as
-// far as the pool can do without the moment that the name takes to be proven.
-func (b *budget) succeed(p *planner, s *slot, limit int) {
+// promoteHeir hands a slot over to a prepared heir. The slot is unavailable until the name is proven, so this needs room in the budget,
+// unless the holder is being reclaimed or is not ready anyway.
+func (b *budget) promoteHeir(p *planner, s *slot, limit int) {
 	if !s.prepared {
 		return
 	}
@@ -205,8 +204,8 @@ func (b *budget) succeed(p *planner, s *slot, limit int) {
 	}
 }
 
-// notices has recorded what a provider announces of a machine, and what it does not announce any more.
-func (p *planner) notice(m *provisionrv1.Machine) {
+// recordNotice plans to record or clear the provider's termination notice for a machine.
+func (p *planner) recordNotice(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[m.GetMetadata().GetName()]
 	if !listing.Known || !listed || !live(instance) || sameNotice(instance.Notice, m.GetStatus().GetNotice()) {
@@ -215,7 +214,7 @@ func (p *planner) notice(m *provisionrv1.Machine) {
 	p.add(Action{Op: Notice, Machine: m.GetMetadata().GetName(), Notice: instance.Notice})
 }
 
-// sameNotice compares notices as they are recorded, which is without what does not fit.
+// sameNotice compares kind and time only, since the recorded text may have been clipped.
 func sameNotice(listed, recorded *provisionrv1.Notice) bool {
 	if listed == nil || recorded == nil {
 		return listed == recorded

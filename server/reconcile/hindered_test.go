@@ -50,7 +50,7 @@ func TestHindered(t *testing.T) {
 	}{
 		"the network": {sayingNothing{ensure: provider.Errorf(provider.Invalid, "there is no network lan")}, nil, "network local cannot be used: there is no network lan"},
 		"the offer": {sayingNothing{resolve: provider.Errorf(provider.Unknown, "cannot list images")}, nil,
-			"the provider does not say what it has: cannot list images"},
+			"cannot get an offer from the provider: cannot list images"},
 		"the way to a server": {sayingNothing{}, loopback, "could never join: the servers would be 127.0.0.1:7443 to them"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	// maxDrain bounds how long a machine goes on after it has left the names of its pool, for those that have its address still;
-	// it is the time to live of its records, where that is less.
+	// maxDrain caps how long a machine keeps running for clients that have cached its address. Normally it waits one DNS TTL.
 	maxDrain   = time.Minute
 	defaultTTL = 30
 	// defaultLeaveWithin bounds the command that runs before a machine goes.
@@ -28,40 +27,39 @@ const (
 	maxLeaveOutput = 255
 )
 
-// leaves says whether machines of a pool are given time before they go: clients may have found them by a name that they share, or
-// there is a command or a workflow to run.
-func (b *budget) leaves(p *planner) bool {
+// needsDrain reports whether a pool's machines drain before they stop: it has shared names, or a beforeLeaving command or workflow.
+func (b *budget) needsDrain(p *planner) bool {
 	spec := b.pool.GetSpec()
-	return p.tells && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRollout().GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName())) > 0
+	return p.hasTurns && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRollout().GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName())) > 0
 }
 
-// takeAway plans the end of a machine that is not wanted any more or, in its turn, of one that is to be replaced. One that serves leaves
-// the names of its pool first.
-func (p *planner) takeAway(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
+// removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. A ready machine drains first if its
+// pool needs that.
+func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
 	to := terminating
-	if m.GetStatus().GetPhase() == ready && (b.leaves(p) || p.tells && b.parts(m)) {
+	if m.GetStatus().GetPhase() == ready && (b.needsDrain(p) || p.hasTurns && b.needsReconfiguration(m)) {
 		to = draining
 	}
 	set := setPhase(m, to, why, time.Time{})
-	set.InTurn = inTurn && p.tells
+	set.InTurn = inTurn && p.hasTurns
 	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
 }
 
-// drain lets a machine go on until nobody has to miss it.
+// drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(b *budget, m *provisionrv1.Machine) {
-	if p.left(b, m, m.GetStatus().GetSince().AsTime()) && (!b.parts(m) || b.whole(p)) {
+	if p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()) && (!b.needsReconfiguration(m) || b.allUpToDate(p)) {
 		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
 	}
 }
 
-// parts says whether the others must learn to do without a machine before it goes.
-func (b *budget) parts(m *provisionrv1.Machine) bool {
+// needsReconfiguration reports whether the remaining members must be reconfigured before this machine is removed.
+func (b *budget) needsReconfiguration(m *provisionrv1.Machine) bool {
 	return !state.IsMember(b.pool, m.GetSpec().GetIndex()) && b.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0
 }
 
-// left has a machine leave that has been on its way out since a moment, and says whether it may go.
-func (p *planner) left(b *budget, m *provisionrv1.Machine, since time.Time) bool {
-	done, ask := p.hasLeft(b, m, since)
+// advanceDrain reports whether a machine has drained, and plans the beforeLeaving command when it is due.
+func (p *planner) advanceDrain(b *budget, m *provisionrv1.Machine, since time.Time) bool {
+	done, ask := p.drained(b, m, since)
 	if ask {
 		deadline := p.cachesExpire(m, since).Add(leaveWithin(b.pool.GetSpec().GetRollout()))
 		p.add(Action{Op: Leave, Pool: b.pool.GetMetadata().GetName(), Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
@@ -69,9 +67,9 @@ func (p *planner) left(b *budget, m *provisionrv1.Machine, since time.Time) bool
 	return done
 }
 
-// hasLeft says whether a machine that has been on its way out since a moment may go: clients do not remember it any more, and its
-// command is over, or took too long; so are the workflows that run before it goes. Else it may be time to ask for that.
-func (p *planner) hasLeft(b *budget, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
+// drained reports whether a machine that began draining at since may stop: its DNS records have expired, and its beforeLeaving
+// command and workflows have finished or timed out. ask is set if the command should run now.
+func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
 	forgotten := p.cachesExpire(m, since)
 	if !p.due(forgotten) {
 		return false, false
@@ -103,7 +101,7 @@ func leaveWithin(policy *provisionrv1.RolloutPolicy) time.Duration {
 	return defaultLeaveWithin
 }
 
-// leave runs the command before a machine goes. The machine goes whatever comes of it, which an event says.
+// leave runs the beforeLeaving command and records the outcome as an event. A failure does not keep the machine.
 func (c caller) leave(ctx context.Context, a Action) result {
 	s := c.Store.Read()
 	policy, slot := s.Pool(a.Pool).GetSpec().GetRollout(), s.Machine(a.Machine).GetSpec().GetSlot()

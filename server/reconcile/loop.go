@@ -52,10 +52,10 @@ type Config struct {
 	Providers  Providers
 	Sessions   Sessions
 	Tokens     Tokens
-	// Agents asks machines to boot again, their pool's checks, and to upgrade themselves. Default: none is asked.
+	// Agents sends reboot, check and upgrade requests to machines. Default: none are sent.
 	Agents Agents
-	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil, AgentVersion its version. Default: agents
-	// that know no turns stay as they are.
+	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil; AgentVersion is its version. Default:
+	// agents that predate turns are not upgraded.
 	AgentProgram func(goarch string) []byte
 	AgentVersion string
 	// Seed returns what the user-data of machines in a network (nil if none) needs, without secrets. Required.

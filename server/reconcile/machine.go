@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// machine plans the next step of one machine. The budget is nil where its pool does not exist any more.
-func (p *planner) machine(b *budget, m *provisionrv1.Machine) {
+// planMachine plans the next step of one machine. The budget is nil where its pool does not exist any more.
+func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	switch status.GetPhase() {
 	case gone:
@@ -35,13 +35,13 @@ func (p *planner) machine(b *budget, m *provisionrv1.Machine) {
 		p.drain(b, m)
 		return
 	case !state.IsMember(b.pool, m.GetSpec().GetIndex()):
-		if status.GetPhase() != ready && b.parts(m) && !b.whole(p) {
+		if status.GetPhase() != ready && b.needsReconfiguration(m) && !b.allUpToDate(p) {
 			return // The others go on without it first.
 		}
-		p.takeAway(b, m, fmt.Sprintf("the pool was scaled to %d", b.pool.GetSpec().GetSize()), false)
+		p.removeMachine(b, m, fmt.Sprintf("the pool was scaled to %d", b.pool.GetSpec().GetSize()), false)
 		return
 	case status.GetPhase() != pending && status.GetPhase() != launching:
-		p.notice(m)
+		p.recordNotice(m)
 		if p.duplicated(m) {
 			p.prune(m)
 			return
@@ -49,28 +49,28 @@ func (p *planner) machine(b *budget, m *provisionrv1.Machine) {
 		p.identify(m)
 	}
 	if s := b.slots[m.GetSpec().GetIndex()]; p.heirs[id] && s.holder != nil {
-		p.heir(b, s)
+		p.planHeir(b, s)
 		return
 	}
 	switch status.GetPhase() {
 	case pending:
-		p.begin(b, m)
+		p.beginLaunch(b, m)
 	case launching:
 		p.launch(b, m)
 	case booting, joining, converging:
 		p.askReboot(b, m)
-		p.comingUp(b, m)
+		p.planStartup(b, m)
 	case ready, degraded:
 		p.askReboot(b, m)
-		p.serving(b, m)
+		p.planServing(b, m)
 	case unreachable:
-		p.silent(b, m)
+		p.planUnreachable(b, m)
 	case failed:
 		b.replaceFailed(p, m)
 	}
 }
 
-// deleted says why the machine must go at once.
+// deleted returns why the machine must be terminated immediately, or "".
 func deleted(b *budget, m *provisionrv1.Machine) string {
 	switch {
 	case b == nil || b.pool.GetMetadata().GetDeleted() != nil:
@@ -81,8 +81,8 @@ func deleted(b *budget, m *provisionrv1.Machine) string {
 	return ""
 }
 
-// begin commits the launch once nothing is missing for it. Until then a pending machine waits: no clock runs.
-func (p *planner) begin(b *budget, m *provisionrv1.Machine) {
+// beginLaunch plans to commit a launch request once network, firewall group and disks are ready. No deadline runs until then.
+func (p *planner) beginLaunch(b *budget, m *provisionrv1.Machine) {
 	if why := p.superseded(b, m); why != "" {
 		p.move(m, terminating, why, time.Time{})
 		return
@@ -95,12 +95,12 @@ func (p *planner) begin(b *budget, m *provisionrv1.Machine) {
 	}
 	network := p.Snapshot.Network(m.GetSpec().GetNetwork())
 	if network == nil && m.GetSpec().GetNetwork() != "" || !p.usable(network) {
-		p.hindered(m, "network "+m.GetSpec().GetNetwork()+" cannot be used", Action{Op: Ensure, Network: m.GetSpec().GetNetwork()})
+		p.showObstacle(m, "network "+m.GetSpec().GetNetwork()+" cannot be used", Action{Op: Ensure, Network: m.GetSpec().GetNetwork()})
 		return
 	}
 	if done, ok := p.Firewalls[m.GetSpec().GetPool()]; listing.Grouped &&
 		(!ok || done.UID != b.pool.GetMetadata().GetUid() || done.Generation != b.pool.GetMetadata().GetGeneration()) {
-		p.hindered(m, "the pool's firewall group cannot be made", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
+		p.showObstacle(m, "the pool's firewall group cannot be made", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
 		return
 	}
 	if p.ahead[name] >= cmp.Or(p.LaunchAhead, DefaultLaunchAhead) {
@@ -115,19 +115,19 @@ func (p *planner) begin(b *budget, m *provisionrv1.Machine) {
 		Op: Begin, Machine: m.GetMetadata().GetName(), Provider: name, Attempt: m.GetStatus().GetAttempt() + 1,
 		Deadline: p.now.Add(b.safety.bootDeadline),
 	}
-	p.hindered(m, "the provider does not say what it has", begin)
+	p.showObstacle(m, "cannot get an offer from the provider", begin)
 	p.add(begin)
 }
 
-// launch repeats the call until its outcome is known. An attempt that the provider has refused is followed by another, with
-// another choice, for as long as it takes: no deadline runs while nothing is asked for.
+// launch repeats the launch call until its outcome is known. After a refusal it starts a new attempt with another choice. Attempts
+// are unlimited, and no deadline runs between them.
 func (p *planner) launch(b *budget, m *provisionrv1.Machine) {
 	if p.refused(m) {
-		p.begin(b, m)
+		p.beginLaunch(b, m)
 		return
 	}
 	if p.passed(m.GetStatus().GetDeadline()) {
-		if p.resumed(m) {
+		if p.extendAfterRestore(m) {
 			return
 		}
 		p.fail(m, "the provider did not launch it in time")
@@ -138,8 +138,8 @@ func (p *planner) launch(b *budget, m *provisionrv1.Machine) {
 	})
 }
 
-// outdated says why another machine must take the place of one: somebody asked for it, or it cannot become what its pool wants.
-// What a machine is to be comes from the pool as it was when the machine was made, so it is right where that is what it is to have.
+// outdated returns why a machine must be replaced, or "": a user asked for it, or its pool changed in a way that cannot be applied
+// in place.
 func (p *planner) outdated(b *budget, m *provisionrv1.Machine) string {
 	if why := m.GetStatus().GetReplace(); why != "" {
 		return why
@@ -147,25 +147,25 @@ func (p *planner) outdated(b *budget, m *provisionrv1.Machine) string {
 	if m.GetSpec().GetPoolGeneration() == state.Wanted(b.pool, m) {
 		return ""
 	}
-	return state.Outdated(b.of(p, m), m)
+	return state.Outdated(b.poolFor(p, m), m)
 }
 
-// superseded is outdated for a machine that does not exist yet: nothing is lost if it is made anew for whatever the pool wants
-// otherwise, and what a pool leaves to the provider now may be why it could not be had.
+// superseded is outdated for a machine that has not been launched. Recreating it costs nothing, so any change of hardware, image or
+// placement counts: the change may be what makes the launch possible.
 func (p *planner) superseded(b *budget, m *provisionrv1.Machine) string {
 	next := b.generationOf(m.GetSpec().GetIndex())
 	if why := p.outdated(b, m); why != "" || m.GetSpec().GetPoolGeneration() == next {
 		return why
 	}
-	wanted, made := b.at(p, next).GetSpec(), m.GetSpec()
+	wanted, made := b.poolAt(p, next).GetSpec(), m.GetSpec()
 	if proto.Equal(wanted.GetHardware(), made.GetHardware()) && proto.Equal(wanted.GetImage(), made.GetImage()) && proto.Equal(wanted.GetPlacement(), made.GetPlacement()) {
 		return ""
 	}
 	return "the pool was changed before it was launched"
 }
 
-// comingUp follows a machine from the provider's yes to ready.
-func (p *planner) comingUp(b *budget, m *provisionrv1.Machine) {
+// planStartup moves a launched machine through booting, joining and converging to ready.
+func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	switch {
 	case status.GetPhase() != converging && status.GetSessionSeen():
@@ -175,23 +175,23 @@ func (p *planner) comingUp(b *budget, m *provisionrv1.Machine) {
 		p.move(m, joining, "cloud-init has called", p.now.Add(b.safety.convergeDeadline))
 		return
 	}
-	// One that was ready and comes back serves, perhaps: it is replaced in its turn, like the others.
+	// A machine that was ready before may still be serving, so it waits for its turn to be replaced.
 	if why := p.outdated(b, m); why != "" && !state.Served(m) {
 		p.move(m, terminating, why, time.Time{})
 		return
 	}
 	if status.GetPhase() == converging && status.GetDeadline() == nil {
-		// It has just taken over a slot, or is from a time without deadlines.
+		// It has just taken over a slot, or its record predates deadlines.
 		p.move(m, converging, status.GetReason(), p.now.Add(b.safety.convergeDeadline))
 		return
 	}
 	if status.GetPhase() == converging && !p.heirs[id] {
-		v, why := p.judge(b.of(p, m), m)
+		v, why := p.judge(b.poolFor(p, m), m)
 		if v == proven && p.serves(m) {
-			p.ready(b, m, allProven)
+			p.markReady(b, m, allProven)
 			return
 		}
-		// The agent has done its part: what keeps the machine from being ready is something else, as a time server.
+		// The agent has converged, so the cause is outside the machine, such as a time server. Show it as the reason.
 		if v == refuted && p.converged(m) && status.GetReason() != why && !p.passed(status.GetDeadline()) {
 			p.move(m, converging, why, status.GetDeadline().AsTime())
 			return
@@ -205,23 +205,23 @@ func (p *planner) comingUp(b *budget, m *provisionrv1.Machine) {
 	}
 	if p.passed(status.GetDeadline()) {
 		switch {
-		case p.resumed(m):
+		case p.extendAfterRestore(m):
 		case state.Served(m):
-			// What it has is not given up for a deadline, and replaced only as far as the budget goes.
-			p.move(m, degraded, p.late(b, m), time.Time{})
+			// It may hold data, so it is not failed. Replacing it is subject to the budget.
+			p.move(m, degraded, p.missedDeadline(b, m), time.Time{})
 		default:
-			p.fail(m, p.late(b, m))
+			p.fail(m, p.missedDeadline(b, m))
 		}
 		return
 	}
-	if status.GetPhase() == converging && p.missing(m, b.safety) {
-		p.move(m, unreachable, "the agent is silent", p.silence(m).Add(hardSilence*b.safety.silentAfter))
+	if status.GetPhase() == converging && p.agentMissing(m, b.safety) {
+		p.move(m, unreachable, "the agent is silent", p.silentSince(m).Add(hardSilence*b.safety.silentAfter))
 	}
 }
 
-// resumed gives a machine another deadline whose record is from a snapshot that was restored: it came up long ago, perhaps, and its
-// agent has yet to say so.
-func (p *planner) resumed(m *provisionrv1.Machine) bool {
+// extendAfterRestore extends the deadline of a machine whose record was restored from a snapshot, and reports whether it did. The machine may
+// have come up long ago, and its agent needs time to report that.
+func (p *planner) extendAfterRestore(m *provisionrv1.Machine) bool {
 	if m.GetMetadata().GetVersion().GetIncarnation() >= p.Snapshot.Cluster().GetIncarnation() {
 		return false
 	}
@@ -229,15 +229,15 @@ func (p *planner) resumed(m *provisionrv1.Machine) bool {
 	return true
 }
 
-// late says what a machine did not reach in time.
-func (p *planner) late(b *budget, m *provisionrv1.Machine) string {
+// missedDeadline describes the deadline that a machine missed.
+func (p *planner) missedDeadline(b *budget, m *provisionrv1.Machine) string {
 	switch m.GetStatus().GetPhase() {
 	case booting:
 		return "no sign of life within the boot deadline"
 	case joining:
 		return fmt.Sprintf("the agent has not connected in time; the last sign of life was %q", m.GetStatus().GetBootStage())
 	}
-	_, why := p.judge(b.of(p, m), m)
+	_, why := p.judge(b.poolFor(p, m), m)
 	if message := m.GetStatus().GetAgent().GetMessage(); message != "" && !m.GetStatus().GetAgent().GetConverged() {
 		why = message
 	}
@@ -247,11 +247,10 @@ func (p *planner) late(b *budget, m *provisionrv1.Machine) string {
 // allProven is the reason of machines that are ready.
 const allProven = "every assumption is proven"
 
-// provingTime is how long an agent that does not say when it has proven a state is given for it.
+// provingTime is how long to wait for the proofs of an older agent, which does not report when they are complete.
 const provingTime = 10 * time.Second
 
-// converged says whether the agent has finished with what it would be given now, and has made all its proofs since: what was
-// proven before says nothing about it.
+// converged reports whether the agent has applied the current desired state and has repeated all its proofs since.
 func (p *planner) converged(m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
 	switch {
@@ -265,21 +264,18 @@ func (p *planner) converged(m *provisionrv1.Machine) bool {
 	return agent.ProvenHash != nil || p.due(agent.GetReported().AsTime().Add(provingTime))
 }
 
-// serves says whether a machine whose assumptions are proven does its work: it is what it should be now, or was so before and waits for
-// its turn to change.
+// serves reports whether a proven machine is in service: it has converged, or was ready before and is waiting for its turn.
 func (p *planner) serves(m *provisionrv1.Machine) bool {
 	return p.converged(m) || state.Served(m) && len(m.GetStatus().GetAgent().GetInterrupts()) > 0
 }
 
-// behind says that a ready machine is not known yet to be what the generation that it is to have asks. Most generations ask
-// something of the agent; for the others it only has to be found that nothing is missing.
+// behind reports whether a machine has yet to prove its target generation, and can do so without being replaced.
 func (p *planner) behind(b *budget, m *provisionrv1.Machine) bool {
-	return p.tells && m.GetStatus().GetProvenGeneration() != state.Wanted(b.pool, m) && p.outdated(b, m) == ""
+	return p.hasTurns && m.GetStatus().GetProvenGeneration() != state.Wanted(b.pool, m) && p.outdated(b, m) == ""
 }
 
-// ready plans that a machine that is proven and converged is ready, and that the generation that it is to have is true on it,
-// unless it must be replaced for that.
-func (p *planner) ready(b *budget, m *provisionrv1.Machine, reason string) {
+// markReady plans to mark a machine ready, and records its target generation as proven if it has converged to it.
+func (p *planner) markReady(b *budget, m *provisionrv1.Machine, reason string) {
 	set := setPhase(m, ready, reason, time.Time{})
 	if p.behind(b, m) && p.converged(m) {
 		set.ProvenGeneration = state.Wanted(b.pool, m)
@@ -287,13 +283,13 @@ func (p *planner) ready(b *budget, m *provisionrv1.Machine, reason string) {
 	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
 }
 
-// serving watches a machine that is or was ready.
-func (p *planner) serving(b *budget, m *provisionrv1.Machine) {
-	if p.missing(m, b.safety) {
-		p.move(m, unreachable, "the agent is silent", p.silence(m).Add(hardSilence*b.safety.silentAfter))
+// planServing moves a ready or degraded machine to the phase that its proofs and its session call for.
+func (p *planner) planServing(b *budget, m *provisionrv1.Machine) {
+	if p.agentMissing(m, b.safety) {
+		p.move(m, unreachable, "the agent is silent", p.silentSince(m).Add(hardSilence*b.safety.silentAfter))
 		return
 	}
-	v, why := p.judge(b.of(p, m), m)
+	v, why := p.judge(b.poolFor(p, m), m)
 	if late := p.overdue(m); late != "" {
 		v, why = refuted, late
 	}
@@ -301,36 +297,36 @@ func (p *planner) serving(b *budget, m *provisionrv1.Machine) {
 	case phase == ready && v == refuted:
 		p.move(m, degraded, why, time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
-		p.ready(b, m, "every assumption is proven again")
+		p.markReady(b, m, "every assumption is proven again")
 	case phase == ready && v == proven && p.behind(b, m) && p.converged(m):
-		p.ready(b, m, allProven)
+		p.markReady(b, m, allProven)
 	case phase == degraded:
 		b.queueIfOutdated(p, m)
 	}
 }
 
-// silent takes an unreachable machine back, or offers it for repair.
-func (p *planner) silent(b *budget, m *provisionrv1.Machine) {
+// planUnreachable returns an unreachable machine to service if its agent is back, and otherwise queues it for repair.
+func (p *planner) planUnreachable(b *budget, m *provisionrv1.Machine) {
 	if !p.Presence[m.GetMetadata().GetName()].Connected {
-		// A provider that does not answer could not confirm the end, and the machine may be on its way back with it.
-		if !p.tell(m) && p.Listings[m.GetSpec().GetProvider()].Known {
+		// Do not repair while the provider is down: it could not confirm the termination, and the machine may return with it.
+		if !p.showProviderOutage(m) && p.Listings[m.GetSpec().GetProvider()].Known {
 			b.queueIfLost(p, m)
 		}
 		return
 	}
-	switch v, why := p.judge(b.of(p, m), m); {
+	switch v, why := p.judge(b.poolFor(p, m), m); {
 	case v == refuted:
 		p.move(m, degraded, why, time.Time{})
 	case v == proven && p.serves(m):
-		p.ready(b, m, "the agent is back")
+		p.markReady(b, m, "the agent is back")
 	default:
 		p.move(m, converging, "the agent is back", p.now.Add(b.safety.convergeDeadline))
 	}
 }
 
-// missing says whether this leader itself has missed the agent for long enough: longer where a member that might have it
-// could not be asked.
-func (p *planner) missing(m *provisionrv1.Machine, s safety) bool {
+// agentMissing reports whether this leader has seen the agent disconnected for long enough to call it unreachable. It waits longer if the
+// agent might be connected to a member that does not answer.
+func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
 	seen, known := p.Presence[m.GetMetadata().GetName()]
 	least := s.unreachableAfter()
 	if seen.Unsure {
@@ -339,12 +335,12 @@ func (p *planner) missing(m *provisionrv1.Machine, s safety) bool {
 	return known && !seen.Connected && p.due(seen.SilentSince.Add(least))
 }
 
-func (p *planner) silence(m *provisionrv1.Machine) time.Time {
+func (p *planner) silentSince(m *provisionrv1.Machine) time.Time {
 	return p.Presence[m.GetMetadata().GetName()].SilentSince
 }
 
-// terminate deletes at the provider until a complete list that began afterwards, and after the last moment at which a
-// launch could still act, lacks the machine.
+// terminate repeats the Terminate call until the machine is absent from a complete list. That list must have started after the call,
+// and after the last moment at which a launch could still take effect.
 func (p *planner) terminate(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	if status.GetLaunch() == nil {
@@ -353,7 +349,7 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 	}
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	if !listing.Known {
-		p.tell(m)
+		p.showProviderOutage(m)
 		return
 	}
 	done := p.recall(id).Terminated
@@ -376,9 +372,9 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 	p.add(Action{Op: Move, Machine: id, Phase: set})
 }
 
-// lastLaunch is the last moment at which a launch call could still act; zero where none can, as after a refusal. A launch whose
-// answer is committed is over, but for calls of earlier attempts that another leader may have had in flight. No leader begins a call
-// after the machine left launching, and none lasts longer than LaunchTimeout.
+// lastLaunch returns the latest time at which a launch call could still take effect, or zero if none can. Even after a committed
+// answer, a former leader may have calls for earlier attempts in flight. No call starts after the machine has left the launching
+// phase, and none outlasts LaunchTimeout.
 func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
 	known := p.recall(m.GetMetadata().GetName())

@@ -112,7 +112,7 @@ func (t *term) trackPresence(s *state.Snapshot, now time.Time) {
 		}
 		t.Presence[id] = seen
 	}
-	outlast(s, t.Presence, t.observed, now)
+	trackOutages(s, t.Presence, t.observed, now)
 	t.observed = now
 }
 

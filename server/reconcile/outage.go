@@ -8,30 +8,29 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// returnGrace is the least time that silent machines have after an outage once no other comes back: an agent waits for up to
-// a minute between two attempts to connect.
+// returnGrace is the minimum time that silent machines get after the last return from an outage. An agent waits up to a minute
+// between connection attempts.
 const returnGrace = 2 * time.Minute
 
-// surroundings are what a machine shares with others, so that their agents may fall silent together: its pool, provider or
-// network.
-type surroundings struct{ kind, name string }
+// failureDomain is a pool, provider or network: a group of machines that can lose contact together.
+type failureDomain struct{ kind, name string }
 
-// company is what there is to see of the machines that share something.
-type company struct {
-	// agents is how many machines have an agent that is to be connected, silent how many of these are unreachable.
+// agentCount counts the agents in one failure domain.
+type agentCount struct {
+	// agents counts the machines that should be connected, and silent those of them that are unreachable.
 	agents, silent int
 	// returned is when one of them last came back.
 	returned time.Time
 }
 
-func surroundingsOf(m *provisionrv1.Machine) [3]surroundings {
+func failureDomainsOf(m *provisionrv1.Machine) [3]failureDomain {
 	s := m.GetSpec()
-	return [3]surroundings{{"pool", s.GetPool()}, {"provider", s.GetProvider()}, {"network", s.GetNetwork()}}
+	return [3]failureDomain{{"pool", s.GetPool()}, {"provider", s.GetProvider()}, {"network", s.GetNetwork()}}
 }
 
-// companies looks at all machines that were unreachable or could be.
-func companies(s *state.Snapshot, presence map[string]Presence) map[surroundings]*company {
-	all := map[surroundings]*company{}
+// countAgents counts the agents in every failure domain.
+func countAgents(s *state.Snapshot, presence map[string]Presence) map[failureDomain]*agentCount {
+	all := map[failureDomain]*agentCount{}
 	for m := range s.Machines() {
 		switch m.GetStatus().GetPhase() {
 		case converging, ready, degraded, unreachable:
@@ -42,10 +41,10 @@ func companies(s *state.Snapshot, presence map[string]Presence) map[surroundings
 		if !known {
 			continue
 		}
-		for _, around := range surroundingsOf(m) {
+		for _, around := range failureDomainsOf(m) {
 			c := all[around]
 			if c == nil {
-				c = &company{}
+				c = &agentCount{}
 				all[around] = c
 			}
 			c.agents++
@@ -63,10 +62,10 @@ func missed(m *provisionrv1.Machine, seen Presence) bool {
 	return m.GetStatus().GetPhase() == unreachable && !seen.Connected
 }
 
-// cutOff says whether so many machines around one are silent that the fault is likely between them and the servers: more of
-// its pool than may be away, or most of its provider or network.
-func cutOff(s *state.Snapshot, all map[surroundings]*company, m *provisionrv1.Machine) bool {
-	for _, around := range surroundingsOf(m) {
+// cutOff reports whether a machine's silence is probably a network outage: more than maxUnavailable machines of its pool are silent,
+// or most of its provider or network.
+func cutOff(s *state.Snapshot, all map[failureDomain]*agentCount, m *provisionrv1.Machine) bool {
+	for _, around := range failureDomainsOf(m) {
 		c := all[around]
 		switch {
 		case c == nil || around.name == "":
@@ -81,10 +80,9 @@ func cutOff(s *state.Snapshot, all map[surroundings]*company, m *provisionrv1.Ma
 	return false
 }
 
-// outlast keeps for how much of its silence each agent was cut off together with others. It is called at every look, the one
-// before was at last.
-func outlast(s *state.Snapshot, presence map[string]Presence, last, now time.Time) {
-	var all map[surroundings]*company
+// trackOutages adds the time between last and now to Presence.CutOff of every agent that was in an outage.
+func trackOutages(s *state.Snapshot, presence map[string]Presence, last, now time.Time) {
+	var all map[failureDomain]*agentCount
 	for m := range s.Machines() {
 		id := m.GetMetadata().GetName()
 		seen, known := presence[id]
@@ -92,7 +90,7 @@ func outlast(s *state.Snapshot, presence map[string]Presence, last, now time.Tim
 			continue
 		}
 		if all == nil {
-			all = companies(s, presence)
+			all = countAgents(s, presence)
 		}
 		if seen.cutOff {
 			seen.CutOff += now.Sub(later(last, seen.SilentSince))
@@ -102,12 +100,11 @@ func outlast(s *state.Snapshot, presence map[string]Presence, last, now time.Tim
 	}
 }
 
-// spared says why a silent machine that seems to run is not replaced yet although its time is over, if it is spared: while
-// many are silent, and while they come back. Each that returns gives the others a fresh grace period, all of these together
-// no more than ten.
+// spared returns why an overdue silent machine is not replaced yet, or "": an outage is in progress, or machines are returning from
+// one. Each return restarts the grace period of the others, up to ten periods in total.
 func (p *planner) spared(b *budget, m *provisionrv1.Machine) string {
 	if p.around == nil {
-		p.around = companies(p.Snapshot, p.Presence)
+		p.around = countAgents(p.Snapshot, p.Presence)
 	}
 	if cutOff(p.Snapshot, p.around, m) {
 		return "machines are silent but seem to run: none is replaced while so many are, as the fault is likely between them and the servers; " +
@@ -118,7 +115,7 @@ func (p *planner) spared(b *budget, m *provisionrv1.Machine) string {
 		return ""
 	}
 	var returned time.Time
-	for _, around := range surroundingsOf(m) {
+	for _, around := range failureDomainsOf(m) {
 		returned = later(returned, p.around[around].returned)
 	}
 	if last := seen.SilentSince.Add(seen.CutOff + hardSilence*grace); p.due(last) || p.due(returned.Add(grace)) {

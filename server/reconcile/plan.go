@@ -17,23 +17,23 @@ import (
 // no side effects: the same view yields the same actions, and the caller skips those that are already in flight.
 func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
 	p := &planner{
-		View: v, now: now, tells: v.Snapshot.FeatureLevel() >= state.LevelProven,
+		View: v, now: now, hasTurns: v.Snapshot.FeatureLevel() >= state.LevelProven,
 		ahead: map[string]int{}, busy: map[string]bool{}, works: v.Snapshot.Works(),
 	}
-	p.networks()
-	p.firewalls()
+	p.planNetworks()
+	p.planFirewalls()
 	p.countAhead()
 	pools := map[string]bool{}
 	for pool := range v.Snapshot.Pools() {
 		pools[pool.GetMetadata().GetName()] = true
-		p.pool(pool)
+		p.planPool(pool)
 	}
 	for m := range v.Snapshot.Machines() {
 		if !pools[m.GetSpec().GetPool()] {
-			p.machine(nil, m)
+			p.planMachine(nil, m)
 		}
 	}
-	p.orphans()
+	p.planOrphans()
 	return p.actions, p.wake
 }
 
@@ -43,22 +43,21 @@ type planner struct {
 	now     time.Time
 	actions []Action
 	wake    time.Time
-	// tells says that the records have which generation was proven, and that there are turns.
-	tells bool
-	// holders and heirs are those of the slots of the pool that is being planned, by machine id; peers counts the holders that
-	// live, -1 while that is not known.
+	// hasTurns is set once the cluster's feature level supports proven generations and turns.
+	hasTurns bool
+	// holders and heirs index the machines of the pool being planned by id. peers counts its live holders, or is -1 until counted.
 	holders map[string]*provisionrv1.Machine
 	heirs   map[string]bool
 	peers   int
-	// served are the indexes of that pool that are missed while they have no ready machine.
+	// served marks the slots of that pool that have had a ready machine, and so count as unavailable without one.
 	served map[uint32]bool
-	// opinions is room for those of one judgement.
+	// opinions is a buffer that judge reuses.
 	opinions []opinion
-	// around is what machines share with others, made when it is first needed.
-	around map[surroundings]*company
-	// works is what runs of workflows do on machines, by id.
+	// around counts silent agents per pool, provider and network. It is built on first use.
+	around map[failureDomain]*agentCount
+	// works holds the workflow step in progress on each machine, by machine id.
 	works map[string]state.Work
-	// busy are the machines that this plan does something with already.
+	// busy marks the machines for which this plan already has an action.
 	busy map[string]bool
 	// ahead is how many machines of each provider wait for their launch call.
 	ahead map[string]int
@@ -71,7 +70,7 @@ func (p *planner) add(a Action) {
 	}
 }
 
-// due says whether the time has come, and remembers it where it has not.
+// due reports whether t has passed. If not, it schedules the next plan for t at the latest.
 func (p *planner) due(t time.Time) bool {
 	if !t.After(p.now) {
 		return true
@@ -108,14 +107,14 @@ func setPhase(m *provisionrv1.Machine, to provisionrv1.Phase, reason string, dea
 	return set
 }
 
-func (p *planner) say(reason, pool string, m *provisionrv1.Machine, message string) {
+func (p *planner) warn(reason, pool string, m *provisionrv1.Machine, message string) {
 	p.add(Action{Op: Say, Event: &provisionrv1.Event{
 		Reason: reason, Message: message, Warning: true, Pool: pool, Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
 	}})
 }
 
-// networks has every network made usable whose provider answers and which a pool or machine may use.
-func (p *planner) networks() {
+// planNetworks plans to set up every network that is not usable yet, if its provider answers.
+func (p *planner) planNetworks() {
 	for n := range p.Snapshot.Networks() {
 		name, generation := n.GetMetadata().GetName(), n.GetMetadata().GetGeneration()
 		if p.Listings[n.GetSpec().GetProvider()].Known && !p.usable(n) {
@@ -124,7 +123,7 @@ func (p *planner) networks() {
 	}
 }
 
-// usable says whether the provider of a network, if it has one, has made it usable. No network is usable as well.
+// usable reports whether the provider has set up the network's current generation. A nil network is usable.
 func (p *planner) usable(n *provisionrv1.Network) bool {
 	if n.GetSpec().GetProvider() == "" {
 		return true
@@ -142,8 +141,8 @@ func (p *planner) countAhead() {
 	}
 }
 
-// pool plans one pool: each of its machines, then free slots, then what repair and rollout may take away.
-func (p *planner) pool(pool *provisionrv1.Pool) {
+// planPool plans one pool: first its machines, then its free slots, then repairs and rollouts.
+func (p *planner) planPool(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	machines := slices.Collect(p.Snapshot.MachinesOf(name))
 	// The highest index goes first when the pool shrinks.
@@ -168,12 +167,12 @@ func (p *planner) pool(pool *provisionrv1.Pool) {
 	}
 	b := p.newBudget(pool, machines)
 	for _, m := range machines {
-		p.machine(b, m)
+		p.planMachine(b, m)
 	}
 	if pool.GetMetadata().GetDeleted() != nil {
 		return
 	}
-	room := slices.Contains(slices.Collect(maps.Values(free)), true) && p.room(pool)
+	room := slices.Contains(slices.Collect(maps.Values(free)), true) && p.hasRoom(pool)
 	for number := range state.Numbers(pool) {
 		if free[number] && room {
 			p.add(Action{Op: Create, Pool: name, Index: number, Generation: b.generationOf(number)})
@@ -182,22 +181,21 @@ func (p *planner) pool(pool *provisionrv1.Pool) {
 	b.spend(p)
 }
 
-// room says whether the pool can have another machine. Why not is in the pool's status for as long as it is so; here it
-// becomes an event.
-func (p *planner) room(pool *provisionrv1.Pool) bool {
+// hasRoom reports whether the pool can have another machine, and plans a warning if it cannot.
+func (p *planner) hasRoom(pool *provisionrv1.Pool) bool {
 	err := p.Snapshot.Room(pool)
 	if err != nil {
-		p.say("NoRoom", pool.GetMetadata().GetName(), nil, "machines are missing: "+state.Sentence(err))
+		p.warn("NoRoom", pool.GetMetadata().GetName(), nil, "machines are missing: "+state.Sentence(err))
 	}
 	return err == nil
 }
 
-// orphans plans the end of instances that carry our tags and that no record explains.
-func (p *planner) orphans() {
+// planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
+func (p *planner) planOrphans() {
 	grace := cmp.Or(p.OrphanGrace, DefaultOrphanGrace)
 	whose := "that no record explains"
 	if p.Snapshot.Cluster().GetIncarnation() > 1 {
-		grace, whose = max(grace, RestoredGrace), "that no record explains, perhaps as it was made after the snapshot that was restored"
+		grace, whose = max(grace, RestoredGrace), "that no record explains, perhaps because it is newer than the snapshot that was restored"
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Listings)) {
 		listing := p.Listings[name]
@@ -210,9 +208,9 @@ func (p *planner) orphans() {
 				continue
 			}
 			orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
-			// What was declared lost has been replaced: it must not go on beside its successor.
+			// A machine that was declared lost gets no grace period: its replacement may already be running.
 			if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(since.Add(grace)) {
-				p.say("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
+				p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
 				continue
 			}
 			p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: listing.Instances[id].ProviderID})

@@ -186,7 +186,7 @@ func TestPlanForClouds(t *testing.T) {
 		"heir in time": {noticed(newScene(2, nil), 1, &provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(10 * time.Minute))}).
 			machine(2, ready, nil), []string{"create heir of web-1"}},
 		"heirs within the budget": {noticed(noticed(newScene(2, nil), 1, spot), 2, spot), []string{"create heir of web-1",
-			"say RepairHeld: the end of more machines is announced than max_unavailable (1) allows to replace at once: the others wait"}},
+			"say RepairHeld: the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (1): the others wait"}},
 		"no heir for who does not repair": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, spot), nil},
 		"heir begins":                     {noticed(newScene(1, nil), 1, spot).heir(1, pending, nil), []string{"begin m-web-1-heir"}},
 		"heir is late":                    {noticed(newScene(1, nil), 1, spot).heir(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-heir to failed: no sign of life within the boot deadline"}},
@@ -205,12 +205,12 @@ func TestPlanForClouds(t *testing.T) {
 		"heir of a silent machine": {newScene(1, nil).machine(1, unreachable, announced(spot)).heir(1, booting, nil).silent(1, epoch).down(1),
 			[]string{"hand over web-1 to m-web-1-heir: the agent is silent and the provider says that it does not run"}},
 		"heir is not needed": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).heir(1, converging, nil),
-			[]string{"move m-web-1-heir to terminating: no heir is needed any more"}},
+			[]string{"move m-web-1-heir to terminating: this replacement is no longer needed"}},
 		"heir of a deleted pool": {newScene(1, deleted).machine(1, ready, nil).heir(1, converging, nil),
 			[]string{"move m-web-1 to terminating: the pool was deleted", "move m-web-1-heir to terminating: the pool was deleted"}},
 		"silent heir": {noticed(newScene(1, nil), 1, spot).heir(1, unreachable, nil).with(func(v *reconcile.View) {
 			v.Presence["m-web-1-heir"] = reconcile.Presence{SilentSince: epoch}
-		}), []string{"move m-web-1-heir to terminating: an heir whose agent is silent"}},
+		}), []string{"move m-web-1-heir to terminating: the agent of this replacement is silent"}},
 		"heir is back":             {noticed(newScene(1, nil), 1, spot).heir(1, unreachable, nil), []string{"move m-web-1-heir to converging: the agent is back"}},
 		"nobody waits for heirs":   {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, terminating, nil).heir(2, converging, nil).local(func(l *reconcile.Listing) { *l = reconcile.Listing{} }), []string{"hand over web-2 to m-web-2-heir: its machine is terminating", "move m-web-1 to ready: every assumption is proven"}},
 		"former drains":            {newScene(1, nil).machine(1, ready, nil).former(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-29 * time.Second)) }), nil},
@@ -240,7 +240,7 @@ func TestPlanForClouds(t *testing.T) {
 			with(func(v *reconcile.View) {
 				v.Machine("m-web-1-heir").Terminated, v.Machine("m-web-2-heir").Terminated = now.Add(time.Second), now.Add(time.Second)
 			}), []string{"create heir of web-3",
-			"say RepairHeld: the end of more machines is announced than max_unavailable (2) allows to replace at once: the others wait"}},
+			"say RepairHeld: the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (2): the others wait"}},
 
 		"refused, and yet there": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
 			with(func(v *reconcile.View) { v.Machine("m-web-1").Refused = 1 }).local(func(l *reconcile.Listing) {

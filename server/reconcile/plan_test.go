@@ -256,9 +256,9 @@ func TestPlan(t *testing.T) {
 			[]string{"move m-web-1 to terminating: replaced: the agent has been silent for too long"}},
 		"brake on repair": {newScene(3, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, unreachable, nil).silent(2, epoch).down(2).machine(3, ready, nil),
 			[]string{"move m-web-1 to terminating: replaced: the agent is silent and the provider says that it does not run",
-				"say RepairHeld: more machines must be replaced than max_unavailable (1) allows at once: the others wait"}},
+				"say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 		"brake while one is replaced": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
-			[]string{"move m-web-2 to gone: ", "say RepairHeld: more machines must be replaced than max_unavailable (1) allows at once: the others wait"}},
+			[]string{"move m-web-2 to gone: ", "say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 
 		"back, and late": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) {
 			m.Status.ProvenGeneration, m.Status.Deadline = 1, timestamppb.New(now)
@@ -311,7 +311,7 @@ func TestPlan(t *testing.T) {
 // TestOrphansOfARestore: machines that were made after the snapshot are not lost before a person can restore a newer one.
 func TestOrphansOfARestore(t *testing.T) {
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that no record explains, " +
-		"perhaps as it was made after the snapshot that was restored: it is terminated after 1h0m0s"} {
+		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
 		s := newScene(0, nil)
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: incarnation})
 		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}

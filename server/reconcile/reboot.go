@@ -52,7 +52,7 @@ func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
 	}
-	if b.leaves(p) && !p.left(b, m, r.GetSince().AsTime()) {
+	if b.needsDrain(p) && !p.advanceDrain(b, m, r.GetSince().AsTime()) {
 		return
 	}
 	if p.due(later(r.GetSince().AsTime().Add(askGrace), p.recall(id).RebootAsked.Add(askAgain))) {
@@ -71,7 +71,7 @@ func (p *planner) overdue(m *provisionrv1.Machine) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("it was to boot again by %s and has not", r.GetDeadline().AsTime().Format(time.RFC3339))
+	return fmt.Sprintf("it did not reboot by %s", r.GetDeadline().AsTime().Format(time.RFC3339))
 }
 
 // mustReboot says why a machine is to boot again, if its pool leaves that to the servers.
@@ -79,7 +79,7 @@ func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
 	switch {
-	case why == "" || b.of(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
+	case why == "" || b.poolFor(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
 	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.settled(m):
 	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(rebootRest))):
 	default:
@@ -144,7 +144,7 @@ func (c caller) reboot(ctx context.Context, a Action) result {
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return result{err: err, event: &provisionrv1.Event{
 			Reason: "RebootDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: a.Machine, Slot: m.GetSpec().GetSlot(),
-			Message: "the agent does not boot the machine again yet: " + err.Error(),
+			Message: "the agent has postponed the reboot: " + err.Error(),
 		}}
 	}
 	return result{}

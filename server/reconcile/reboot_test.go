@@ -67,7 +67,7 @@ func TestPlanReboots(t *testing.T) {
 		"one at a time":         {two(coordinated, booting(-5*time.Second, time.Minute), mustBoot), nil},
 		"asked again":           {two(coordinated, booting(-20*time.Second, time.Minute), mustBoot), []string{"reboot m-web-1: a new kernel"}},
 		"not in time": {two(coordinated, booting(-11*time.Minute, -time.Second), mustBoot), []string{
-			"move m-web-1 to degraded: it was to boot again by 2026-01-01T00:09:59Z and has not",
+			"move m-web-1 to degraded: it did not reboot by 2026-01-01T00:09:59Z",
 		}},
 		"an overdue one stays degraded": {
 			newRebootScene(2, coordinated).proof(1, 1, holds).proof(2, 2, holds).

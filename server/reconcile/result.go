@@ -34,7 +34,7 @@ type result struct {
 func (t *term) recordResult(r result) {
 	switch {
 	case r.listing != nil:
-		t.take(r.listing, r.err)
+		t.recordListing(r.listing, r.err)
 		return
 	case r.groups != nil:
 		t.takeGroups(r.groups, r.err)
@@ -114,7 +114,7 @@ func (t *term) updateAccount(r result) {
 	if account == nil {
 		return
 	}
-	t.authorized(account, r.action.Op, r.err)
+	t.trackAuthorization(account, r.action.Op, r.err)
 	switch r.action.Op {
 	case Launch, Terminate, Reap, Prune:
 		nudge(account.kick)
@@ -135,7 +135,7 @@ func (t *term) scheduleRetry(r result) {
 	wait := max(provider.AfterOf(r.err), backoff(failures, base, limit))
 	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
 	if r.event != nil && failures == 1 {
-		t.retain(r.event)
+		t.queueEvent(r.event)
 	}
 	if errs.Is(r.err, errs.Conflict) || errs.Is(r.err, errs.NotFound) || errors.Is(r.err, context.Canceled) {
 		// The state changed after the plan was made; the next plan takes that into account.
@@ -186,8 +186,8 @@ func lasting(err error) bool {
 	return kind != provider.Unknown && kind != provider.RateLimited
 }
 
-// retain has an event recorded with the next plan.
-func (t *term) retain(e *provisionrv1.Event) {
+// queueEvent adds an event to the next plan.
+func (t *term) queueEvent(e *provisionrv1.Event) {
 	if len(t.pendingEvents) < maxProposals {
 		t.pendingEvents = append(t.pendingEvents, e)
 	}

@@ -52,9 +52,8 @@ func told(m *provisionrv1.Machine) string {
 	return "; " + state.Waiting + "provider " + m.GetSpec().GetProvider() + " cannot be reached: "
 }
 
-// tell keeps on a machine, which its provider is to say something of, why that does not answer and what a person can do. It
-// reports whether there is news.
-func (p *planner) tell(m *provisionrv1.Machine) bool {
+// showProviderOutage shows in a machine's status why its provider does not answer, and reports whether the status changes.
+func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
 	name := m.GetSpec().GetProvider()
 	reason := cause(m)
 	if why := p.severed(name); why != "" {

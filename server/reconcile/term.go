@@ -17,15 +17,15 @@ const (
 	maxBegins = 64
 	// maxInFlight bounds all actions in flight.
 	maxInFlight = 256
-	// restBetweenPlans gathers changes that come together; a plan that takes long rests longer.
+	// restBetweenPlans is the minimum pause between plans, which batches changes. Slow plans pause longer.
 	restBetweenPlans = 10 * time.Millisecond
-	// repeatSaying is how long the same event is not said again.
+	// repeatSaying is how long a repeated event is suppressed.
 	repeatSaying = 10 * time.Minute
-	// maxSaid bounds what is remembered as said; above it everything is forgotten, and said once more.
+	// maxSaid bounds the set of suppressed events. A full set is cleared, so its events are recorded once more.
 	maxSaid = 4096
 )
 
-// term is one leadership: its goroutine run owns all that it remembers. Workers only see what they are given.
+// term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
 type term struct {
 	*Loop
 	Memory
@@ -79,7 +79,7 @@ func (t *term) run(ctx context.Context) error {
 		sessions := t.Sessions.Changed()
 		start := time.Now()
 		snapshot := t.Store.Read()
-		t.follow(ctx, snapshot)
+		t.syncAccounts(ctx, snapshot)
 		t.trackProgress(snapshot, start)
 		t.trackPresence(snapshot, start)
 		t.forgetDeleted(snapshot)
@@ -97,7 +97,7 @@ func (t *term) run(ctx context.Context) error {
 		until := time.Hour
 		switch {
 		case settled:
-			// The plan does not know of these results yet.
+			// Results arrived after the last plan, so plan again immediately.
 			until = 0
 		case !wake.IsZero():
 			until = max(0, time.Until(wake))
@@ -118,8 +118,8 @@ func (t *term) run(ctx context.Context) error {
 	}
 }
 
-// pause waits, taking results meanwhile so that no worker waits for the loop, and says whether there were any. It is not
-// ok when the term ends.
+// pause waits for d while recording results, so that no worker blocks. It reports whether any arrived; ok is false if the term has
+// ended.
 func (t *term) pause(ctx context.Context, timer *time.Timer, d time.Duration) (settled, ok bool) {
 	timer.Reset(d)
 	for {

@@ -7,20 +7,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// View is all that a plan depends on beside the time.
+// View is the input of a plan, apart from the current time.
 type View struct {
 	// Snapshot is the committed state.
 	Snapshot *state.Snapshot
 	Memory
 	// Listings are the newest lists, by provider name. A provider without one is unknown.
 	Listings map[string]Listing
-	// Unauthorized says why a provider cannot be listed with the credentials that it is called with, by provider name.
+	// Unauthorized holds the error of each provider that rejects the credentials for listing, by provider name.
 	Unauthorized map[string]string
 	// Unanswered are the providers that do not answer, by name.
 	Unanswered map[string]Unanswered
 	// Groups are the newest lists of firewall groups, by provider name.
 	Groups map[string]Groups
-	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil. Nil has none upgraded.
+	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil. If unset, no agent is upgraded.
 	AgentProgram func(goarch string) []byte
 	// DesiredHash returns the hash of the desired state that a machine's agent would be given now.
 	DesiredHash func(machineID string) string
@@ -32,13 +32,13 @@ type View struct {
 
 // Listing is one list of a provider's instances.
 type Listing struct {
-	// Known says that the list is complete. All else but Capabilities and Grouped is empty where it is not.
+	// Known is set if the list is complete. Otherwise only Capabilities and Grouped are valid.
 	Known bool
-	// Started is when the list began: it shows all that was there before.
+	// Started is when listing began. The list includes everything that existed before then.
 	Started time.Time
 	// Instances by machine id, those that count as absent left out.
 	Instances map[string]provider.Instance
-	// Duplicates are the provider's ids, in order, of the instances that live of machines of which several are listed.
+	// Duplicates holds the sorted provider ids of the live instances of each machine that is listed more than once.
 	Duplicates map[string][]string
 	// Grouped says that the provider has firewall groups.
 	Grouped bool
@@ -65,8 +65,8 @@ type Presence struct {
 	Unsure bool
 	// Returned is when it last came back after its machine was unreachable.
 	Returned time.Time
-	// CutOff is for how much of its silence so many others were silent that the fault was likely between them and the servers;
-	// cutOff says that this is so now.
+	// CutOff is how much of the silence fell into an outage, when many agents were silent at once. cutOff is set while such an
+	// outage lasts.
 	CutOff time.Duration
 	cutOff bool
 }
@@ -75,14 +75,13 @@ type Presence struct {
 const (
 	// LaunchTimeout bounds one call of Launch.
 	LaunchTimeout = 10 * time.Minute
-	// DefaultLaunchAhead is how many machines of a provider may wait for their launch call: so many that calls never wait
-	// for machines, so few that a machine's turn comes long before its deadline, and that a choice that is out of capacity
-	// is asked for few times.
+	// DefaultLaunchAhead is how many machines of a provider may wait for their launch call. It is large enough to keep the calls
+	// busy, and small enough that machines launch well before their deadline and few commit to a sold-out choice.
 	DefaultLaunchAhead = 64
-	// DefaultOrphanGrace is how long an instance that no record explains lives.
+	// DefaultOrphanGrace is how long an instance without a machine record is left running.
 	DefaultOrphanGrace = 10 * time.Minute
-	// RestoredGrace is how long it lives at least where a snapshot was restored, which does not know the machines made after it:
-	// time to see that, and to restore a newer one.
+	// RestoredGrace is the minimum grace period after a snapshot restore. The snapshot lacks machines created after it, and an
+	// operator needs time to notice that and restore a newer one.
 	RestoredGrace = time.Hour
 	// ForgetAfter is how long the record of a machine that is gone is kept.
 	ForgetAfter = time.Hour

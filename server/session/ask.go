@@ -30,7 +30,7 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 		return nil, err
 	}
 	if r := ask.GetReboot(); r != nil && r.GetBootId() != s.boot {
-		return nil, errs.New(errs.Conflict, "%s has booted since it was to boot", s.slot)
+		return nil, errs.New(errs.Conflict, "%s has already rebooted", s.slot)
 	}
 	if size := proto.Size(ask); size > maxAsk {
 		return nil, errs.New(errs.Exhausted, "cannot ask %s: the question has %d bytes, more than %d", s.slot, size, maxAsk)

@@ -1,21 +1,16 @@
-// Package session is the agents' door: port 7444, where machines join, renew their certificates and keep one lasting
-// stream each, over which they get their desired state and say what became of it.
+// Package session serves agents on port 7444. Machines join and renew their certificates here, and each keeps one stream open on
+// which it receives its desired state and reports results.
 //
-// Desired state is compiled from the cluster's state: a function of one snapshot and the machine's id, alike on every
-// member. It travels as hashes; an agent asks for the components that it lacks. What a pool shares is encoded once for
-// all its machines.
+// Package desired compiles that state. It is sent as hashes, and the agent fetches the components that it lacks.
 //
-// Agents are asked things over their sessions ([Hub.Ask]), and call for what they need: who reaches them from outside, the
-// secrets that their desired state refers to, certificates of their SSH host keys, and programs by hash.
+// Servers send requests to agents with [Hub.Ask]. Agents call the hub for reachability checks, secrets, SSH host certificates and
+// binaries.
 //
 // Invariants:
 //
-//   - A machine has at most one session per member; the newer one ends the older. Two holders of one identity that live
-//     side by side are quarantined.
-//   - Nothing that an agent says waits without bound, and nothing is acknowledged before it is committed.
-//   - A consumer that does not read, within stated bounds of messages and time, is disconnected; it reconnects and begins
-//     with the newest state.
-//   - Tokens and secrets never appear in errors, events or logs. A machine gets no secret that its desired state does not
-//     refer to.
-//   - Of a machine only the ports of sshd and of its agent are tried, at the address of its record.
+//   - A machine has at most one session per member; a new one ends the old one. Two live machines with one identity are quarantined.
+//   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed.
+//   - An agent that stops reading is disconnected. When it reconnects it starts from the newest state.
+//   - Tokens and secrets never appear in errors, events or logs. A machine gets only the secrets that its desired state refers to.
+//   - Reachability checks connect only to a machine's recorded address, on the ports of sshd and the agent.
 package session

@@ -43,7 +43,7 @@ func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(stream.Context(), fetchTimeout,
-		errs.New(errs.Timeout, "the transfer took more than %s: go on with another", fetchTimeout))
+		errs.New(errs.Timeout, "the transfer took more than %s: resume it with a new call", fetchTimeout))
 	defer cancel()
 	done := make(chan error, 1)
 	// Returning ends the stream, and with it a Send that waits for a reader.

@@ -33,12 +33,12 @@ func (h *Hub) calling(ctx context.Context, call string) (*provisionrv1.Machine, 
 	if err != nil {
 		return nil, err
 	}
-	if !h.calls.allow(id) {
+	if !h.callLimit.allow(id) {
 		return nil, errs.New(errs.Exhausted, "too many calls: ask again later")
 	}
 	m, err := h.admit(ctx, id, cert)
 	if err == nil && pki.Expired(cert, time.Now()) {
-		err = errs.New(errs.Unauthenticated, "the certificate of machine %s has ended: renew it", id)
+		err = errs.New(errs.Unauthenticated, "the certificate of machine %s has expired: renew it", id)
 	}
 	if err != nil {
 		h.refused(ctx, call, id, err)

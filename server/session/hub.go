@@ -69,7 +69,7 @@ type HostSigner interface {
 	SignHost(publicKey []byte, principals []string, ttl time.Duration) ([]byte, error)
 }
 
-// Programs are what agents and their machines can be given to run.
+// Programs holds the binaries that agents can download.
 type Programs interface {
 	// Program returns the content with a hash.
 	Program(sha256 []byte) (content io.ReaderAt, size int64, ok bool)
@@ -116,14 +116,14 @@ type Hub struct {
 	revision  uint64
 	changed   chan struct{}
 
-	// fresh wakes Run for sessions that have not been told anything yet.
+	// fresh wakes Run to send new sessions their first desired state.
 	fresh    chan struct{}
 	compiler desired.Compiler
 	reports  reports
-	// confirms and fetches are the places of calls of agents that take long.
+	// confirms and fetches limit how many slow agent calls run at once.
 	confirms, fetches *places
-	// calls, told, tells and knows pace the calls, reports, events and facts of each machine.
-	calls, told, tells, knows *pace
+	// Per-machine rate limits.
+	callLimit, reportLimit, eventLimit, factsLimit *pace
 }
 
 var _ agentv1.AgentServiceServer = (*Hub)(nil)
@@ -150,8 +150,8 @@ func New(cfg Config) (*Hub, error) {
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
 		fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
 		confirms: newPlaces(maxConfirms), fetches: newPlaces(maxFetches),
-		calls: newPace(callEvery, callBurst), told: newPace(reportEvery, reportBurst),
-		tells: newPace(eventEvery, eventBurst), knows: newPace(factsEvery, factsBurst),
+		callLimit: newPace(callEvery, callBurst), reportLimit: newPace(reportEvery, reportBurst),
+		eventLimit: newPace(eventEvery, eventBurst), factsLimit: newPace(factsEvery, factsBurst),
 	}
 	if h.cfg.Programs != nil {
 		h.compiler.Programs = h.cfg.Programs.Helpers()

@@ -162,7 +162,7 @@ func (h *Hub) commitReports(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		wait = h.cfg.ReportInterval
-		round, left := h.reports.take(h.told)
+		round, left := h.reports.take(h.reportLimit)
 		if !h.commitRound(ctx, round) {
 			wait = retryReports
 			h.reports.again()
@@ -223,7 +223,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		c.Agent = proto.CloneOf(c.Agent)
 		c.Agent.ProvenHash, c.Agent.Interrupts, c.Agent.TakesTurns, c.Agent.Failed = nil, nil, false, false
 	}
-	if r.facts != nil && !proto.Equal(r.facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) && h.knows.allow(s.machine) {
+	if r.facts != nil && !proto.Equal(r.facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) && h.factsLimit.allow(s.machine) {
 		c.Facts = r.facts
 	}
 	if r.dropped > 0 {

@@ -30,13 +30,13 @@ type session struct {
 	boot, address, version string
 	// program is the hash of the agent's program in hexadecimal, or empty.
 	program string
-	// takesTurns says that the agent knows Desired.wait.
+	// takesTurns is set if the agent supports Desired.wait.
 	takesTurns bool
 	// last is when the agent was heard last, in nanoseconds since 1970.
 	last atomic.Int64
 	end  context.CancelCauseFunc
 	out  outbox
-	// facts are the newest that the agent told; only the goroutine that receives touches them.
+	// facts are the agent's latest facts. Only the receiving goroutine uses them.
 	facts *provisionrv1.Facts
 
 	mu sync.Mutex
@@ -46,7 +46,7 @@ type session struct {
 
 func (s *session) heard() time.Time { return time.Unix(0, s.last.Load()) }
 
-// Session is a machine's lasting stream.
+// Session serves a machine's long-lived stream.
 func (h *Hub) Session(stream agentv1.AgentService_SessionServer) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
@@ -66,14 +66,14 @@ func (h *Hub) Session(stream agentv1.AgentService_SessionServer) error {
 	return err
 }
 
-// open admits the machine and hears its Hello.
+// open authenticates the machine and reads its Hello.
 func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServer) (*session, error) {
 	id, cert, err := h.identify(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if pki.Expired(cert, time.Now()) {
-		return nil, errs.New(errs.Unauthenticated, "the certificate of machine %s has ended: renew it", id)
+		return nil, errs.New(errs.Unauthenticated, "the certificate of machine %s has expired: renew it", id)
 	}
 	m, err := h.admit(ctx, id, cert)
 	if err != nil {
@@ -107,13 +107,13 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	}}})
 	// The agent presents its renewed certificate when it connects again.
 	expiry := time.AfterFunc(time.Until(cert.NotAfter), func() {
-		s.out.fail(errs.New(errs.Unavailable, "the certificate of this connection has ended: connect anew"))
+		s.out.fail(errs.New(errs.Unavailable, "the certificate of this connection has expired: reconnect"))
 	})
 	context.AfterFunc(ctx, func() { expiry.Stop() })
 	return s, nil
 }
 
-// receiveHello reads the first message. Its wait is bounded by ending the stream: the goroutine ends with it.
+// receiveHello reads the first message. After a timeout the caller ends the stream, which stops the reading goroutine.
 func receiveHello(stream agentv1.AgentService_SessionServer) (*agentv1.Hello, error) {
 	type first struct {
 		m   *agentv1.AgentMessage
@@ -146,7 +146,7 @@ func (h *Hub) quarantine(ctx context.Context, s *session) error {
 		WithHint("a machine was cloned: delete it; its pool replaces it")
 	h.refused(ctx, "session", s.machine, err)
 	command := &raftlogv1.Quarantine{Id: s.machine, Reason: "cloned identity: a second machine, at " + s.address + ", connected with it"}
-	// The clone may hang up at once: that must not save it.
+	// Commit the quarantine even if the clone disconnects.
 	ctx = context.WithoutCancel(ctx)
 	if failed := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: command}}); failed != nil {
 		h.cfg.Logger.Error("cannot quarantine machine", "machine", s.machine, "error", failed)
@@ -184,7 +184,7 @@ func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentServi
 		case *agentv1.AgentMessage_Want:
 			s.out.want(kind.Want.GetHashes())
 		case *agentv1.AgentMessage_Report:
-			h.reports.add(s, kind.Report, h.tells)
+			h.reports.add(s, kind.Report, h.eventLimit)
 		case *agentv1.AgentMessage_ExecOutput:
 			s.deliver(ctx, kind.ExecOutput)
 		case *agentv1.AgentMessage_VerifyDone:
@@ -194,6 +194,6 @@ func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentServi
 		case *agentv1.AgentMessage_Hello:
 			return errs.New(errs.Invalid, "hello comes once")
 		}
-		// A kind that this member does not know is of a newer agent.
+		// Unknown kinds come from newer agents and are ignored.
 	}
 }

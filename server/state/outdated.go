@@ -24,7 +24,7 @@ func Outdated(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	case !isPlaced(made.GetPlacement(), spec.GetPlacement(), made.GetIndex()):
 		return "the pool has another placement"
 	case !proto.Equal(spec.GetSpot(), made.GetSpot()):
-		return "the pool has other wishes for spot capacity"
+		return "the pool's spot settings have changed"
 	case ProviderName(p) != made.GetProvider():
 		return "the pool has another provider"
 	case spec.GetNetwork() != "" && spec.GetNetwork() != made.GetNetwork():

@@ -22,8 +22,8 @@ func TestOutdated(t *testing.T) {
 			&provisionrv1.MachineSpec{Hardware: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1}}}}, ""},
 		"image":              {&provisionrv1.PoolSpec{Image: &provisionrv1.Image{Id: "x"}}, &provisionrv1.MachineSpec{}, "the pool has another image"},
 		"placement":          {&provisionrv1.PoolSpec{}, &provisionrv1.MachineSpec{Placement: &provisionrv1.Placement{Ipv6: true}}, "the pool has another placement"},
-		"spot asked for":     {&provisionrv1.PoolSpec{Spot: &provisionrv1.Spot{}}, &provisionrv1.MachineSpec{}, "the pool has other wishes for spot capacity"},
-		"spot with fallback": {&provisionrv1.PoolSpec{Spot: &provisionrv1.Spot{Fallback: true}}, &provisionrv1.MachineSpec{Spot: &provisionrv1.Spot{}}, "the pool has other wishes for spot capacity"},
+		"spot asked for":     {&provisionrv1.PoolSpec{Spot: &provisionrv1.Spot{}}, &provisionrv1.MachineSpec{}, "the pool's spot settings have changed"},
+		"spot with fallback": {&provisionrv1.PoolSpec{Spot: &provisionrv1.Spot{Fallback: true}}, &provisionrv1.MachineSpec{Spot: &provisionrv1.Spot{}}, "the pool's spot settings have changed"},
 		"operating system":   {&provisionrv1.PoolSpec{Os: &provisionrv1.OperatingSystem{Release: "13"}}, &provisionrv1.MachineSpec{}, "the pool has another operating system"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -17,7 +17,7 @@ type Store struct {
 	db      *memdb.MemDB
 	// pending are the tables that committed transactions touched since the last Publish.
 	pending Table
-	// names is what is remembered of changes of names.
+	// names is the log of recent changes that affect DNS.
 	names changes
 
 	mu sync.Mutex
@@ -29,7 +29,7 @@ type Store struct {
 func New() *Store {
 	db, err := newDB()
 	if err != nil {
-		// The schema is a constant of this package, which every test of it builds.
+		// The schema is constant, so any test would catch this.
 		panic(fmt.Sprintf("state: the schema does not hold: %v", err))
 	}
 	s := &Store{db: db, watchers: map[Table]chan struct{}{}}
@@ -88,12 +88,12 @@ func (s *Store) Begin() *Tx {
 	return &Tx{Snapshot: Snapshot{txn: txn}, store: s}
 }
 
-// Tx is a transaction of the FSM. It reads what it wrote. The first error that a write meets is kept for Commit.
+// Tx is a write transaction that sees its own writes. Write errors are returned by Commit.
 type Tx struct {
 	Snapshot
 	store   *Store
 	touched Table
-	// rows of DNS tables that were written or deleted; named says that they are to be remembered.
+	// rows are the changed rows of tables that affect DNS. If named is set, Commit adds them to the change log.
 	rows  []Row
 	named bool
 	err   error

@@ -13,10 +13,10 @@ import (
 // upgradeGrace is how long an agent that was asked to upgrade itself may take to be back.
 const upgradeGrace = 3 * time.Minute
 
-// heed has agents of releases that knew no turns upgraded, one machine of a pool at a time, so that changes can wait for theirs.
-// After one that stays as it was no other is asked: a person is to look.
-func (b *budget) heed(p *planner) {
-	if !p.tells || p.AgentProgram == nil {
+// upgradeOldAgents upgrades agents that predate turns, one machine of a pool at a time. If an upgrade does not take effect, it warns and
+// upgrades no others.
+func (b *budget) upgradeOldAgents(p *planner) {
+	if !p.hasTurns || p.AgentProgram == nil {
 		return
 	}
 	var next *provisionrv1.Machine
@@ -28,7 +28,7 @@ func (b *budget) heed(p *planner) {
 		}
 		if asked := p.recall(id).Upgraded; !asked.IsZero() {
 			if p.due(asked.Add(upgradeGrace)) {
-				p.say("AgentOutdated", b.pool.GetMetadata().GetName(), m, "the agent of "+m.GetSpec().GetSlot()+
+				p.warn("AgentOutdated", b.pool.GetMetadata().GetName(), m, "the agent of "+m.GetSpec().GetSlot()+
 					" is of an earlier release and could not be upgraded: it interrupts what it serves as soon as something changes; see `provisionr agents upgrade`")
 			}
 			return
@@ -42,7 +42,7 @@ func (b *budget) heed(p *planner) {
 	}
 }
 
-// machine is the holder of a slot, which may not be there.
+// machine returns the slot's holder. The slot may be nil.
 func (s *slot) machine() *provisionrv1.Machine {
 	if s == nil {
 		return nil
@@ -50,7 +50,7 @@ func (s *slot) machine() *provisionrv1.Machine {
 	return s.holder
 }
 
-// upgradeAgent asks an agent to take the place of itself by the program that the servers have.
+// upgradeAgent asks an agent to upgrade to the servers' agent binary.
 func (c caller) upgradeAgent(ctx context.Context, a Action) result {
 	ctx, cancel := context.WithTimeout(ctx, upgradeGrace)
 	defer cancel()
