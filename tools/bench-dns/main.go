@@ -26,6 +26,7 @@ type bench struct {
 	length    time.Duration
 	serverCPU int
 	loadCPU   int
+	quick     bool
 }
 
 func main() {
@@ -44,6 +45,7 @@ func main() {
 	flag.DurationVar(&b.length, "length", time.Second, "how long a server is loaded in a round")
 	flag.IntVar(&b.serverCPU, "server-cpu", 0, "processor that servers are pinned to")
 	flag.IntVar(&b.loadCPU, "load-cpu", 1, "processor that the load comes from")
+	flag.BoolVar(&b.quick, "quick", false, "measure only the throughput of pinned servers")
 	flag.Parse()
 	for size := range strings.SplitSeq(*sizes, ",") {
 		n, err := strconv.Atoi(size)
@@ -83,12 +85,15 @@ func (b bench) size(n hosts) error {
 			return err
 		}
 		t.report(true)
+		if b.quick {
+			return nil
+		}
 		if err := b.latency(t, all, queries); err != nil {
 			return err
 		}
 		return b.memory(t, all, empty)
 	})
-	if err != nil {
+	if err != nil || b.quick {
 		return err
 	}
 	fmt.Printf("%d hosts, nothing pinned\n", n)
@@ -116,7 +121,9 @@ func (b bench) empty() (map[string]int, error) {
 		if err != nil {
 			return nil, err
 		}
-		b.pause(settle)
+		if !b.quick {
+			b.pause(settle)
+		}
 		if sizes[one.name], err = one.memory(); err == nil && one.name == "provisionr" {
 			err = b.apply()
 		}
