@@ -34,11 +34,12 @@ func TestCrash(t *testing.T) {
 	if _, err := s.p.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	outcomes := providertest.Crash(t, providertest.CrashConfig{
+	providertest.Crash(t, providertest.CrashConfig{
 		Config:      crashSite{s.config.ClusterID, s.config.DataDir},
 		Request:     func(n int) provider.LaunchRequest { return s.request(n) },
 		Open:        func() provider.Provider { return s.open() },
 		Terminating: func(id string) bool { return s.p.machines.CheckBuried(id) != nil },
+		Want:        []provider.State{"", provider.Running},
 		Paths: func(id string) []string {
 			group, err := s.p.machineCgroup(id)
 			if err != nil {
@@ -47,9 +48,6 @@ func TestCrash(t *testing.T) {
 			return []string{group.Dir, s.p.machines.Path(id), "/sys/class/net/" + s.p.linkName(id)}
 		},
 	})
-	if outcomes[provider.Running] == 0 || outcomes[""] == 0 {
-		t.Errorf("the kills met too few moments: %v", outcomes)
-	}
 }
 
 // TestCleanup: the end of newStage finds a running machine, a stopped one, halves of three more, and removes them all.

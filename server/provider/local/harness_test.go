@@ -140,7 +140,7 @@ func (s *stage) request(n int, commands ...string) provider.LaunchRequest {
 	}
 }
 
-func machineID(n int) string { return fmt.Sprintf("m-aaaaaaaaaaaaaaa%c", 'a'+n) }
+func machineID(n int) string { return fmt.Sprintf("m-aaaaaaaaaaaaaa%c%c", 'a'+n/26, 'a'+n%26) }
 
 func (s *stage) address(n int) netip.Addr {
 	a := s.prefix.Addr().As4()

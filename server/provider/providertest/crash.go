@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math"
 	"os"
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,6 +28,9 @@ type CrashConfig struct {
 	Terminating func(machineID string) bool
 	// Paths returns the files that must not outlive a machine.
 	Paths func(machineID string) []string
+	// Want are the states that kills must leave behind at least once: "" for an absent machine, "terminating" for a
+	// termination that had begun.
+	Want []provider.State
 }
 
 const crashCommand = "crash-child"
@@ -54,18 +59,26 @@ func CrashMain[C any](open func(C) (provider.Provider, error)) {
 }
 
 // Crash tests a provider that runs machines on this host. It kills a server at moments spread over a launch and the termination
-// that follows, and checks that a new server can finish both. It returns how often each state was found after a kill, with ""
-// for an absent machine and "terminating" for a termination that had begun.
-func Crash(t *testing.T, c CrashConfig) map[provider.State]int {
-	moments := 25
+// that follows, and checks that a new server can finish both. Timing decides what a kill interrupts, so it continues until it has
+// seen every wanted state.
+func Crash(t *testing.T, c CrashConfig) {
+	least, most := 25, 100
 	if testing.Short() {
-		moments = 10
+		least = 6
 	}
 	outcomes := map[provider.State]int{}
+	unseen := func(s provider.State) bool { return outcomes[s] == 0 }
 	var whole time.Duration
-	for n := range moments {
-		launch, delay := c.Request(n), whole*time.Duration(n)/time.Duration(moments)
-		if took := c.runServer(t, launch, delay); n == 0 {
+	for n := 0; n < least || slices.ContainsFunc(c.Want, unseen); n++ {
+		if n == most {
+			t.Fatalf("%d kills left %v, want each of %q", n, outcomes, c.Want)
+		}
+		// Multiples of the golden ratio spread evenly, however many there are.
+		launch, delay := c.Request(n), time.Duration(float64(whole)*math.Mod(float64(n)*math.Phi, 1))
+		if n%10 == 0 {
+			delay = 0 // Time a whole run again: the host's load changes.
+		}
+		if took := c.runServer(t, launch, delay); delay == 0 {
 			whole = took
 		}
 		p, id := c.Open(), launch.Request.GetMachineId()
@@ -89,7 +102,6 @@ func Crash(t *testing.T, c CrashConfig) map[provider.State]int {
 			}
 		}
 	}
-	return outcomes
 }
 
 // runServer runs [CrashMain] in a child process, kills it after the delay unless that is zero, and returns how long it ran.

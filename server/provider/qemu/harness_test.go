@@ -135,7 +135,7 @@ func userData(commands ...string) []byte {
 	return []byte(data.String())
 }
 
-func machineID(n int) string { return fmt.Sprintf("m-aaaaaaaaaaaaaaa%c", 'a'+n) }
+func machineID(n int) string { return fmt.Sprintf("m-aaaaaaaaaaaaaa%c%c", 'a'+n/26, 'a'+n%26) }
 
 func (s *stand) address(n int) netip.Addr {
 	a := s.prefix.Addr().As4()
