@@ -282,7 +282,11 @@ func (l *life) ends() {
 	l.Until("all is gone", func(s *state.Snapshot) bool {
 		return s.Pool(pool) == nil && len(l.vendor.instances()) == 0 && len(l.vendor.groups()) == 0 && len(l.vendor.leftovers()) == 0
 	})
-	time.Sleep(12 * time.Minute)
+	wait := 12 * time.Minute
+	if testing.Short() {
+		wait = longestHold + time.Minute // Every held call has arrived by then.
+	}
+	time.Sleep(wait)
 	left := l.vendor.instances()
 	l.census.add(&l.census.leaked, len(left))
 	for _, i := range left {

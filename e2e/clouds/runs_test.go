@@ -36,7 +36,7 @@ func dump(cloud string, seed uint64) {
 // TestRuns has pools live through seeded trouble.
 func TestRuns(t *testing.T) {
 	if testing.Short() {
-		*runs = min(*runs, 10)
+		*runs = min(*runs, 3)
 	}
 	for _, cloud := range []struct {
 		name  string

@@ -16,7 +16,11 @@ import (
 // TestFaultyCloud runs a pool of spot machines through its life on a cloud that fails a fifth of all calls, half of those
 // after they acted, lists late and takes machines back, while leaders change. In the end what is recorded is what there is.
 func TestFaultyCloud(t *testing.T) {
-	for seed := range uint64(10) {
+	seeds := uint64(10)
+	if testing.Short() {
+		seeds = 4
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			cloud := &providertest.Cloud{
 				Seed: seed, Latency: 100 * time.Millisecond, Lag: 2 * time.Second, FaultRate: 0.2, ReclaimPerHour: 2,

@@ -289,9 +289,17 @@ func scenario(t *testing.T, crash int) (points int) {
 		w.Until(where+": one machine is left", w.Ready("web", 1))
 		w.Remove("pools", "web")
 		w.Until(where+": all is gone", w.Empty("web"))
-		time.Sleep(75 * time.Minute)
-		if s := w.Describe(); s != "" {
-			t.Errorf("%s left:\n%s", where, s)
+		// Records are forgotten after an hour. A short run waits for that only now and then.
+		if testing.Short() && crash%16 > 0 {
+			time.Sleep(5 * time.Minute)
+			if len(w.Instances())+len(w.Machines("web")) > 0 {
+				t.Errorf("%s left:\n%s", where, w.Describe())
+			}
+		} else {
+			time.Sleep(75 * time.Minute)
+			if s := w.Describe(); s != "" {
+				t.Errorf("%s left:\n%s", where, s)
+			}
 		}
 		if _, ok := w.cloud.Rules(reconciletest.ClusterID, "web"); ok {
 			t.Errorf("%s left a firewall group", where)

@@ -65,7 +65,11 @@ func TestEndOfOutage(t *testing.T) {
 		slots := []string{"two-1", "many-3", "many-1", "one-1", "many-4", "many-2", "two-2"}
 		before := ids(w, slots...)
 		c := cutOff(w, slots...)
-		time.Sleep(5 * time.Hour)
+		outage := 5 * time.Hour
+		if testing.Short() {
+			outage = time.Hour // still longer than every grace period
+		}
+		time.Sleep(outage)
 		for _, slot := range slots[:len(slots)-1] {
 			c.set(slot, false)
 			time.Sleep(time.Minute)

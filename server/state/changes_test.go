@@ -92,9 +92,12 @@ func TestChangesAreBounded(t *testing.T) {
 	size := func(publication int) int { return publication % 97 }
 	const publications = 3 * MaxChanges / 48
 	for i := 1; i <= publications; i++ {
+		var rows []any
 		for n := range size(i) {
-			commitRows(t, s, true, changesSlot(fmt.Sprintf("s-%d", n), fmt.Sprint(i)))
+			rows = append(rows, changesSlot(fmt.Sprintf("s-%d", n), fmt.Sprint(i)))
 		}
+		commitRows(t, s, true, rows[:len(rows)/2]...)
+		commitRows(t, s, true, rows[len(rows)/2:]...)
 		s.Publish()
 		if len(s.names.rows) > MaxChanges {
 			t.Fatalf("%d rows are remembered", len(s.names.rows))

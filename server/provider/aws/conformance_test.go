@@ -26,18 +26,24 @@ import (
 const noQuota = "EC2's API does not tell the quota of vCPUs (Service Quotas does): a launch finds out"
 
 func TestConforms(t *testing.T) {
-	providertest.Run(t, suite(t, startCloud(t, ec2test.Config{Seed: 1, TerminatedFor: time.Second})))
+	c := suite(t, startCloud(t, ec2test.Config{Seed: 1, TerminatedFor: time.Second}))
+	if testing.Short() {
+		c.Many = 20 // TestConformsSlowly covers lists of several pages.
+	}
+	providertest.Run(t, c)
 }
 
 // TestConformsSlowly runs the suite against instances that take their time, short pages, and tokens that replay the dead.
-func TestConformsSlowly(t *testing.T) {
-	c := suite(t, startCloud(t, ec2test.Config{
+func TestConformsSlowly(t *testing.T) { providertest.RunVirtual(t, slowSuite) }
+
+func slowSuite(t *testing.T) providertest.Config {
+	c := suite(t, startVirtualCloud(t, ec2test.Config{
 		Seed: 2, ShortPages: true, BootTime: 50 * time.Millisecond, ShutdownTime: 100 * time.Millisecond, VolumeTime: 20 * time.Millisecond, ReplayTerminated: true,
 	}))
 	c.Many = 100
 	c.Without[providertest.Pagination] = "the case counts the calls for full pages"
 	c.Without[providertest.KeptDiskFaults] = "it repeats a launch for each of its calls, and here most of them wait"
-	providertest.Run(t, c)
+	return c
 }
 
 // suite is the configuration of the suite for a cloud.

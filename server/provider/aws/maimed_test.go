@@ -129,8 +129,10 @@ func (m *maimed) provider(t *testing.T, cluster string, change func(*Config)) *P
 
 // TestConformsToLess runs the suite against a server that has no tokens, heeds neither filters nor the size of pages, has
 // no Parameter Store, no image of Debian's own account, no root device in its images, and not all actions.
-func TestConformsToLess(t *testing.T) {
-	c := startCloud(t, ec2test.Config{Seed: 4})
+func TestConformsToLess(t *testing.T) { providertest.RunVirtual(t, lesserSuite) }
+
+func lesserSuite(t *testing.T) providertest.Config {
+	c := startVirtualCloud(t, ec2test.Config{Seed: 4})
 	m := &maimed{cloud: c, ignores: []string{"Filter", "MaxResults", "ClientToken", "Owner"}, lacks: map[string]answer{
 		"DescribeInstanceStatus": notThere()["code"], "DescribeSpotInstanceRequests": notThere()["501"],
 		"DescribeInstanceTypeOfferings": notThere()["404"], "DescribeRegions": notThere()["405"], "DescribePlacementGroups": notThere()["501"],
@@ -153,7 +155,7 @@ func TestConformsToLess(t *testing.T) {
 	if testing.Short() {
 		s.Without[providertest.KeptDiskFaults] = "TestConforms has it, and it repeats a launch for each call"
 	}
-	providertest.Run(t, s)
+	return s
 }
 
 // TestLacks has each action that is not needed missing, in each of the ways in which servers say so: machines live and

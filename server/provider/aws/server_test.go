@@ -13,6 +13,7 @@ import (
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 
+	"github.com/provisionr/provisionr/internal/memnet"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
@@ -36,9 +37,7 @@ type cloud struct {
 // startCloud starts a server that speaks real HTTP on loopback. It sets the environment's credentials.
 func startCloud(t *testing.T, c ec2test.Config) *cloud {
 	t.Helper()
-	one := &cloud{Server: ec2test.Start(t, c), lose: map[string]bool{}}
-	one.Setenv(t)
-	one.Inject(one.fault)
+	one := newCloud(t, c)
 	listener := httptest.NewServer(one.Server)
 	t.Cleanup(listener.Close)
 	one.url = listener.URL
@@ -48,6 +47,28 @@ func startCloud(t *testing.T, c ec2test.Config) *cloud {
 	transport := &http.Transport{DialContext: dial, DialTLSContext: dial, MaxIdleConnsPerHost: 16}
 	t.Cleanup(transport.CloseIdleConnections)
 	one.http = &http.Client{Transport: transport}
+	return one
+}
+
+// startVirtualCloud is startCloud for a synctest bubble: connections are in memory.
+func startVirtualCloud(t *testing.T, c ec2test.Config) *cloud {
+	t.Helper()
+	one := newCloud(t, c)
+	network := memnet.Serve(one.Server)
+	t.Cleanup(func() {
+		if err := network.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	one.url, one.http = "https://ec2.test", network.Client()
+	return one
+}
+
+func newCloud(t *testing.T, c ec2test.Config) *cloud {
+	t.Helper()
+	one := &cloud{Server: ec2test.Start(t, c), lose: map[string]bool{}}
+	one.Setenv(t)
+	one.Inject(one.fault)
 	return one
 }
 

@@ -203,7 +203,13 @@ func serviceAccount(t *testing.T, status int) {
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", path)
 }
 
-func TestConformance(t *testing.T) { providertest.Run(t, newHarness(t, gcetest.Config{}).suite()) }
+func TestConformance(t *testing.T) {
+	c := newHarness(t, gcetest.Config{}).suite()
+	if testing.Short() {
+		c.Many = 510 // just over one page
+	}
+	providertest.Run(t, c)
+}
 
 // suite is the configuration of the suite for this server.
 func (h *harness) suite() providertest.Config {

@@ -16,30 +16,29 @@ func without() map[providertest.Case]string {
 	return map[providertest.Case]string{providertest.MissingCredentials: none, providertest.RefusedCredentials: none}
 }
 
-func conform(t *testing.T, cloud *providertest.Cloud, change func(*providertest.Config)) {
-	t.Helper()
-	c := providertest.Config{
+func suite(cloud *providertest.Cloud) providertest.Config {
+	return providertest.Config{
 		Name:  "sim",
 		New:   func(_ *testing.T, cluster string) provider.Provider { return cloud.Provider(cluster) },
 		Typos: providertest.SimTypos(), Cloud: providertest.SimControls(cloud), Without: without(),
 	}
-	if change != nil {
-		change(&c)
-	}
-	providertest.Run(t, c)
 }
 
-func TestCloudConforms(t *testing.T) { conform(t, &providertest.Cloud{}, nil) }
+func TestCloudConforms(t *testing.T) {
+	providertest.RunVirtual(t, func(*testing.T) providertest.Config { return suite(&providertest.Cloud{}) })
+}
 
 // TestSlowCloudConforms cuts calls off in their middle, which an instant cloud never lets happen, lists late and in pages,
 // and assigns the addresses itself.
 func TestSlowCloudConforms(t *testing.T) {
-	cloud := providertest.Cloud{Latency: 8 * time.Millisecond, Lag: 60 * time.Millisecond}
-	cloud.Capabilities.ListPage = 100
-	conform(t, &cloud, func(c *providertest.Config) {
+	providertest.RunVirtual(t, func(*testing.T) providertest.Config {
+		cloud := providertest.Cloud{Latency: 8 * time.Millisecond, Lag: 60 * time.Millisecond}
+		cloud.Capabilities.ListPage = 100
+		c := suite(&cloud)
 		c.Network = &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "cloud", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Provider: "sim"},
 		}
+		return c
 	})
 }
 

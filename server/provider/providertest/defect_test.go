@@ -59,11 +59,12 @@ func defects() map[string]providertest.Case {
 
 // TestDefective runs the suite on a provider with the defect of the flag.
 func TestDefective(t *testing.T) {
-	cloud := &providertest.Cloud{}
-	cloud.Capabilities.ListPage = 100
-	var mu sync.Mutex
-	conform(t, cloud, func(c *providertest.Config) {
-		c.Timeout = 2 * time.Second // the cloud is instant, the host may not be
+	providertest.RunVirtual(t, func(*testing.T) providertest.Config {
+		cloud := &providertest.Cloud{}
+		cloud.Capabilities.ListPage = 100
+		var mu sync.Mutex
+		c := suite(cloud)
+		c.Timeout = 2 * time.Second
 		c.New = func(_ *testing.T, cluster string) provider.Provider {
 			p := defective{cloud.Provider(cluster), cloud, cluster, *defect, &mu}
 			if p.is("the limiter is not asked") {
@@ -71,6 +72,7 @@ func TestDefective(t *testing.T) {
 			}
 			return p
 		}
+		return c
 	})
 }
 

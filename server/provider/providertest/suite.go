@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -84,6 +85,21 @@ func (r *run) tests() []test {
 // Run checks the contract of provider.Provider. It launches five machines at most at a time, beside those of
 // Controls.Fill, and leaves nothing.
 func Run(t *testing.T, c Config) {
+	r := newRun(c)
+	r.forEachCase(t, r.runCase)
+}
+
+// RunVirtual is [Run] in virtual time, for clouds that live in memory. Each case runs in its own synctest bubble, in which setup
+// creates a new cloud.
+func RunVirtual(t *testing.T, setup func(*testing.T) Config) {
+	var r *run
+	synctest.Test(t, func(t *testing.T) { r = newRun(setup(t)) })
+	r.forEachCase(t, func(t *testing.T, i int) {
+		synctest.Test(t, func(t *testing.T) { newRun(setup(t)).runCase(t, i) })
+	})
+}
+
+func newRun(c Config) *run {
 	if c.Network == nil {
 		c.Network = &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1},
@@ -91,24 +107,29 @@ func Run(t *testing.T, c Config) {
 		}
 	}
 	c.Timeout, c.Many = cmp.Or(c.Timeout, time.Minute), cmp.Or(c.Many, 1000)
-	r := &run{Config: c, cluster: "t" + random(7)}
-	tests := r.tests()
-	without := maps.Clone(c.Without)
-	for _, test := range tests {
+	return &run{Config: c, cluster: "t" + random(7)}
+}
+
+func (r *run) runCase(t *testing.T, i int) {
+	test := r.tests()[i]
+	if !test.possible {
+		t.Fatal("a control that the case needs is missing, and Config.Without does not say why")
+	}
+	p := r.New(t, r.cluster)
+	test.f(t, p)
+	r.until(t, p, "the test left nothing", func(all map[string]provider.Instance) bool { return len(all) == 0 })
+}
+
+// forEachCase runs f as a subtest for every case that is not excluded, until one fails.
+func (r *run) forEachCase(t *testing.T, f func(t *testing.T, i int)) {
+	without := maps.Clone(r.Without)
+	for i, test := range r.tests() {
 		if reason, excepted := without[test.name]; excepted {
 			t.Logf("without %s: %s", test.name, reason)
 			delete(without, test.name)
 			continue
 		}
-		ok := t.Run(string(test.name), func(t *testing.T) {
-			if !test.possible {
-				t.Fatal("a control that the case needs is missing, and Config.Without does not say why")
-			}
-			p := c.New(t, r.cluster)
-			test.f(t, p)
-			r.until(t, p, "the test left nothing", func(all map[string]provider.Instance) bool { return len(all) == 0 })
-		})
-		if !ok {
+		if !t.Run(string(test.name), func(t *testing.T) { f(t, i) }) {
 			return
 		}
 	}

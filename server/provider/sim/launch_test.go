@@ -73,7 +73,10 @@ func polls(t *testing.T, machines int) (perSecond float64) {
 		steady(t, w, p.Cloud(), "web", machines)
 		w.Start(ctx, nil)
 		time.Sleep(2 * time.Minute) // the first lists of a new leader
-		const span = 10 * time.Minute
+		span := 10 * time.Minute
+		if testing.Short() {
+			span = 2 * time.Minute
+		}
 		before := p.Cloud().Calls("")
 		time.Sleep(span)
 		perSecond = float64(p.Cloud().Calls("")-before) / span.Seconds()

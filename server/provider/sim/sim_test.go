@@ -48,7 +48,9 @@ func count(t *testing.T, p provider.Provider) (n int) {
 }
 
 // TestConforms runs the suite on a cloud as New makes it, with buckets a hundred times as large, and machines that live.
-func TestConforms(t *testing.T) {
+func TestConforms(t *testing.T) { providertest.RunVirtual(t, suite) }
+
+func suite(t *testing.T) providertest.Config {
 	limits := sim.EC2Limits()
 	for op, b := range limits {
 		limits[op] = provider.Bucket{Size: 100 * b.Size, Rate: 100 * b.Rate}
@@ -64,11 +66,11 @@ func TestConforms(t *testing.T) {
 	}
 	t.Cleanup(p.Cloud().Close)
 	const none = "a simulated cloud has no credentials"
-	providertest.Run(t, providertest.Config{
+	return providertest.Config{
 		New:   func(_ *testing.T, cluster string) provider.Provider { return p.Cloud().Provider(cluster) },
 		Typos: providertest.SimTypos(), Cloud: providertest.SimControls(p.Cloud()),
 		Without: map[providertest.Case]string{providertest.MissingCredentials: none, providertest.RefusedCredentials: none},
-	})
+	}
 }
 
 // TestLimits: a provider that keeps the buckets is never refused, whoever calls at once; one that does not is.

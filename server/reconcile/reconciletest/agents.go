@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -153,20 +154,31 @@ func (w *World) agent(id string) {
 	}
 }
 
+// observation is everything that the report of a machine without checks depends on.
+type observation struct {
+	snapshot                    *state.Snapshot
+	boot, rebootRequired, waits string
+	converged                   bool
+}
+
 // report commits what has changed of a machine and of what it sees.
 func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
-	hash := DesiredHash(s, id)
-	report := &raftlogv1.ReportMachine{Id: id}
 	boot := w.bootID(id)
 	converged, waits := w.serve(id, files(s, m), state.Served(m) && m.GetStatus().GetTurn() == nil)
+	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged}
+	if w.reported[id] == seen {
+		return // This keeps idle hours of virtual time cheap.
+	}
+	hash := DesiredHash(s, id)
+	report := &raftlogv1.ReportMachine{Id: id}
 	if agent := m.GetStatus().GetAgent(); agent.GetDesiredHash() != hash || agent.GetBootId() != boot || agent.GetConverged() != converged || !slices.Equal(agent.GetInterrupts(), waits) {
 		report.Agent = &provisionrv1.AgentStatus{
 			Version: "1", BootId: boot, DesiredHash: hash, Converged: converged, PoolGeneration: state.Wanted(s.Pool(m.GetSpec().GetPool()), m),
 			ProvenHash: &hash, Interrupts: waits, TakesTurns: true,
 		}
 	}
-	if why := w.rebootRequired(id, m.GetSpec().GetSlot()); why != m.GetStatus().GetFacts().GetRebootRequired() {
+	if why := seen.rebootRequired; why != m.GetStatus().GetFacts().GetRebootRequired() {
 		report.Facts = &provisionrv1.Facts{RebootRequired: why}
 	}
 	prove := func(subject, assumption string, holds bool) {
@@ -190,6 +202,8 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	}
 	if report.Agent != nil || report.Facts != nil || len(report.Proofs) > 0 {
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+	} else if len(s.PoolOf(m).GetSpec().GetChecks()) == 0 {
+		w.reported[id] = seen
 	}
 }
 

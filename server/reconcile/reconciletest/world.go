@@ -81,6 +81,8 @@ type World struct {
 	changed  chan struct{}
 	// appeared is when each instance was first seen running.
 	appeared map[string]time.Time
+	// reported is what each agent last saw when it had nothing to report.
+	reported map[string]observation
 	broken   func(slot string) bool
 	// boots counts those of each machine beside the first; back is when it is there again.
 	reboots Reboots
@@ -113,7 +115,7 @@ func New(t testing.TB, c Config) *World {
 	w := &World{
 		Config: c, t: t, store: state.New(), sessions: map[string]bool{}, changed: make(chan struct{}),
 		appeared: map[string]time.Time{}, broken: func(string) bool { return false },
-		boots: map[string]int{}, back: map[string]time.Time{}, services: map[string]service{},
+		boots: map[string]int{}, back: map[string]time.Time{}, services: map[string]service{}, reported: map[string]observation{},
 	}
 	if w.Instances == nil {
 		w.Instances = w.recorded
