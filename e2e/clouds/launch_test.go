@@ -72,8 +72,10 @@ func TestOneEach(t *testing.T) {
 		},
 	}
 	for _, what := range after {
-		all[string(what)] = func() *script {
-			return &script{faults: map[kind][]fault{launches: {what}, ends: {what}}}
+		if !testing.Short() {
+			all[string(what)] = func() *script {
+				return &script{faults: map[kind][]fault{launches: {what}, ends: {what}}}
+			}
 		}
 		all[string(what)+" many times"] = func() *script {
 			return &script{faults: map[kind][]fault{launches: {what, what, what, what}, ends: {what, what, what, what}}}

@@ -3,6 +3,7 @@ package reconcile_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -235,24 +236,28 @@ func TestOrphanIsReaped(t *testing.T) {
 	})
 }
 
-// TestCrash kills the server at every point between two steps of a scenario, once each, and lets another one go on.
+// TestCrash kills the server at every point between two steps of a scenario, once each, and lets another one go on. A short
+// run kills it only at the first occurrence of each kind of point.
 func TestCrash(t *testing.T) {
 	points := scenario(t, -1)
-	if points < 70 {
-		t.Fatalf("the scenario has only %d points", points)
+	if len(points) < 70 {
+		t.Fatalf("the scenario has only %d points", len(points))
 	}
-	for n := range points {
+	for n, point := range points {
+		if testing.Short() && slices.Index(points, point) < n {
+			continue
+		}
 		scenario(t, n)
 		if t.Failed() {
-			t.Fatalf("crash at point %d of %d", n, points)
+			t.Fatalf("crash at point %d of %d", n, len(points))
 		}
 	}
 }
 
 // scenario creates a pool whose first type is out of capacity, repairs it, hands a slot over after a notice, prunes a
 // duplicate, shrinks it and deletes it with its firewall group, with a crash at the nth point (none if negative). It returns
-// how many points there were.
-func scenario(t *testing.T, crash int) (points int) {
+// the points that were passed.
+func scenario(t *testing.T, crash int) (points []string) {
 	t.Helper()
 	inWorld(t, func(ctx context.Context, w *world) {
 		where := fmt.Sprintf("crash at point %d", crash)
@@ -263,11 +268,11 @@ func scenario(t *testing.T, crash int) (points int) {
 			if !s.Alive() {
 				return
 			}
-			if points == crash {
-				t.Logf("crash at point %d: %s", points, point)
+			if len(points) == crash {
+				t.Logf("crash at point %d: %s", crash, point)
 				s.Kill()
 			}
-			points++
+			points = append(points, point)
 		})
 		w.cloud.SetCapacity("sim-a", "s1.small", 1)
 		w.Pool("web", 2, types("s1.small", "s1.medium"))
@@ -289,17 +294,9 @@ func scenario(t *testing.T, crash int) (points int) {
 		w.Until(where+": one machine is left", w.Ready("web", 1))
 		w.Remove("pools", "web")
 		w.Until(where+": all is gone", w.Empty("web"))
-		// Records are forgotten after an hour. A short run waits for that only now and then.
-		if testing.Short() && crash%16 > 0 {
-			time.Sleep(5 * time.Minute)
-			if len(w.Instances())+len(w.Machines("web")) > 0 {
-				t.Errorf("%s left:\n%s", where, w.Describe())
-			}
-		} else {
-			time.Sleep(75 * time.Minute)
-			if s := w.Describe(); s != "" {
-				t.Errorf("%s left:\n%s", where, s)
-			}
+		time.Sleep(75 * time.Minute)
+		if s := w.Describe(); s != "" {
+			t.Errorf("%s left:\n%s", where, s)
 		}
 		if _, ok := w.cloud.Rules(reconciletest.ClusterID, "web"); ok {
 			t.Errorf("%s left a firewall group", where)

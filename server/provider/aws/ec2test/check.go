@@ -2,12 +2,14 @@ package ec2test
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"encoding/xml"
 	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/server/provider/aws/ec2test/model"
@@ -120,7 +122,7 @@ func (c *call) success(result any) answer {
 		}
 	default:
 		if body, err = encodeEC2(c, result); err == nil {
-			problems = s.models.EC2.XML(c.action, body)
+			problems = c.checkEC2(body)
 		}
 	}
 	if err != nil {
@@ -131,6 +133,22 @@ func (c *call) success(result any) answer {
 		s.violate(c, "InternalError", "the answer: "+p.String())
 	}
 	return answer{body: body, contentType: contentType, status: http.StatusOK, requestID: c.id}
+}
+
+// validAnswers holds the hashes of answers that conform to the model, without their request ids. Most answers repeat, and
+// checking one costs more than producing it.
+var validAnswers sync.Map
+
+func (c *call) checkEC2(body []byte) []model.Problem {
+	key := sha256.Sum256(bytes.Replace(body, []byte(c.id), nil, 1))
+	if _, ok := validAnswers.Load(key); ok {
+		return nil
+	}
+	problems := c.server.models.EC2.XML(c.action, body)
+	if len(problems) == 0 {
+		validAnswers.Store(key, true)
+	}
+	return problems
 }
 
 func encodeEC2(c *call, result any) ([]byte, error) {

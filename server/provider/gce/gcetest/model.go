@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"sync"
 
 	"google.golang.org/api/compute/v1"
 )
@@ -63,8 +64,13 @@ type resource struct {
 	Resources map[string]*resource `json:"resources"`
 }
 
-// LoadModel reads the discovery document from the source folder of the client library, which ships it.
-func LoadModel() (*Model, error) {
+// LoadModel reads the discovery document from the source folder of the client library, which ships it. It does so once per
+// process, since parsing takes longer than most tests.
+func LoadModel() (*Model, error) { return loaded() }
+
+var loaded = sync.OnceValues(loadModel)
+
+func loadModel() (*Model, error) {
 	path, err := documentPath()
 	if err != nil {
 		return nil, fmt.Errorf("cannot find the discovery document of Compute Engine: %w", err)
