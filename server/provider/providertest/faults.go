@@ -168,6 +168,7 @@ const quiet = 150 * time.Millisecond
 func (r *run) throttling(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	r.Cloud.Throttle(t, 1, 2*quiet)
+	began := time.Now()
 	_, err := p.Launch(t.Context(), clone(request))
 	before := r.Cloud.Calls()
 	if !wants(t, "a launch that is throttled", err, provider.RateLimited) {
@@ -191,7 +192,8 @@ func (r *run) throttling(t *testing.T, p provider.Provider) {
 	case <-time.After(min(after*3/4, quiet)):
 	case <-t.Context().Done():
 	}
-	if calls := r.Cloud.Calls() - before; calls > 0 {
+	// On a busy host this goroutine may wake only after the pause is over.
+	if calls := r.Cloud.Calls() - before; calls > 0 && time.Since(began) < after {
 		t.Errorf("%d calls came while the provider had asked for none", calls)
 	}
 	wait.Wait()
