@@ -142,7 +142,7 @@ generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the manifest refe
 	go run ./internal/spec/schemagen .
 
 .PHONY: bench
-bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-dns ## Run every benchmark
+bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-workflow bench-dns ## Run every benchmark
 
 .PHONY: bench-boot
 bench-boot: prerequisites build ## Time from apply to a ready and proven pool, beside a shell script (root)
@@ -173,6 +173,10 @@ bench-launch: ## Measure launches against EC2's token buckets, and the polling o
 .PHONY: bench-rollout
 bench-rollout: prerequisites build ## Measure how soon a change is everywhere, beside restarts by hand and the budget's minimum (root)
 	@tools/bench-rollout
+
+.PHONY: bench-workflow
+bench-workflow: ## Measure starting a workflow run with a full history, beside an empty one
+	@go test -run '^$$' -bench Start -benchtime 2000x ./server/workflow
 
 .PHONY: fault-runs
 fault-runs: ## Have FAULT_RUNS pools (default 2000) live through seeded faults at the test servers of the clouds

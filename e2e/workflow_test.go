@@ -130,6 +130,9 @@ func (d *dev) renewSecret(t *testing.T) {
 	d.appsPrint("cat /srv/valid /srv/used", "old hunter2 hunter2", "old hunter2 hunter2")
 	log := d.approveAndFinish("renew-secret-1")
 	d.appsPrint("cat /srv/valid", "hunter2", "hunter2")
+	if !strings.Contains(log, "approved by admin from 127.0.0.1") {
+		t.Errorf("the approval is not on record:\n%s", log)
+	}
 	if !strings.Contains(log, "[secret password]") || strings.Contains(log+d.fullLog(), "hunter2") {
 		t.Errorf("the secret is not redacted:\n%s", log)
 	}

@@ -1,6 +1,6 @@
 # Rotates a password or key without a moment in which a client is refused. Store the new value first, under a name that no pool uses
 # yet: `provisionr secret set NAME`. Each of the three programs gets it as $SECRET. If the run fails or is rejected before its last
-# step, the old value stays valid.
+# step, the old value stays valid. Machines created later are not covered: give them the new value in their pool's manifest.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 )
 
@@ -55,6 +56,26 @@ func TestWorkflowsOverREST(t *testing.T) {
 	}
 	if code, data := c.request(client, http.MethodPost, "/v1/workflow-runs/patch-1:steer", `{"action": "cancel"}`); code != http.StatusOK || !strings.Contains(string(data), "cancelled by ops") {
 		t.Errorf("%d: %s", code, data)
+	}
+}
+
+func TestViewersDoNotSeeTheOutputOfRuns(t *testing.T) {
+	c := newCluster(t)
+	c.user("ops", operator)
+	c.user("other", operator)
+	c.user("reader", provisionrv1.Role_ROLE_VIEWER)
+	c.commit(pool("web", 0))
+	ops := c.web(c.cert(pki.User, "ops"))
+	c.request(ops, http.MethodPost, "/v1/apply", patching)
+	c.request(ops, http.MethodPost, "/v1/workflows/patch:run", "{}")
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: &raftlogv1.AdvanceRun{
+		Run: "patch-1", Revision: 1, Begins: true, Step: &provisionrv1.StepRun{Output: "confidential"},
+	}}})
+	for user, sees := range map[string]bool{"other": true, "reader": false} {
+		code, data := c.request(c.web(c.cert(pki.User, user)), http.MethodGet, "/v1/workflow-runs/patch-1", "")
+		if code != http.StatusOK || strings.Contains(string(data), "confidential") != sees {
+			t.Errorf("%s got %d: %s", user, code, data)
+		}
 	}
 }
 

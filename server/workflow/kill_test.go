@@ -22,7 +22,7 @@ const (
 )
 
 // TestKills injects each kind of fault at each of a run's first 40 commits, which are more than it needs when undisturbed, and further
-// faults at random. A person approves, and retries whatever pauses the run.
+// faults at random. A person approves, and retries whatever pauses the run once the pool is ready.
 func TestKills(t *testing.T) {
 	stride := 1
 	if testing.Short() {
@@ -100,7 +100,8 @@ func (k *killer) runToEnd() {
 		if k.leaderDead.Swap(false) {
 			k.failOver()
 		}
-		if state.Blocked(k.run()) {
+		// Retries on a dead machine would bring ever more leader kills, and no leader would live long enough to replace it.
+		if state.Blocked(k.run()) && k.Ready("web", 3)(k.Read()) {
 			k.must(k.steer("retry"))
 		}
 		if k.run().GetState() == runstate.Waiting && k.approve("bob") == nil {

@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -148,4 +149,17 @@ func TestBeforeLeavingOutlivesSessionAndLeader(t *testing.T) {
 		}
 		w.ran("web-2 sleep 2m")
 	})
+}
+
+func TestFailedBeforeLeavingIsReported(t *testing.T) {
+	for argument, want := range map[string]string{"busy": "exit 3: busy", "1h": "no result within rollout.leaveWithin"} {
+		inWorld(t, 1, func(w *world) {
+			w.fail("web-1 drain busy")
+			w.Pool("web", 0, func(s *provisionrv1.PoolSpec) {
+				s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"drain", argument}}
+			})
+			w.Until("the machine is gone", w.Ready("web", 0))
+			w.contains(strings.Join(w.events("LeaveFailed"), "\n"), want)
+		})
+	}
 }

@@ -1,0 +1,196 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// witnessed has commands that report to the test and wait for its reply. The record of what ran therefore outlives the machines, and
+// the test decides whether a kill hits a command or the boundary after it.
+const witnessed = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: app}
+spec:
+  size: 2
+  os: {distribution: debian, release: "12"}
+  safety: {maxUnavailable: 1, silentAfter: 10s}
+  files:
+    - {path: /opt/report, mode: "0755", content: "#!/bin/bash -e\nexec 3<>/dev/tcp/10.214.47.1/8099\necho $MACHINE $1 >&3\nread <&3\n"}
+---
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: flow}
+spec:
+  steps:
+    - {name: first, onFailure: pause, machines: {pool: app, waves: ["100%"], steps: [{run: [/opt/report, stop]}, {run: [/opt/report, start]}]}}
+    - {name: ask, approve: {}}
+    - {name: last, onFailure: pause, machines: {names: [app-1], steps: [{run: [/opt/report, finish]}]}}
+`
+
+// TestWorkflowKills sends SIGKILL to the leader, an agent or a machine at each of a run's seven points: its start, five commands and
+// the approval. A person retries whatever pauses the run.
+func TestWorkflowKills(t *testing.T) {
+	t.Parallel()
+	d := startDev(t, "10.214.47.0/24", 20743, "--servers", "3")
+	d.pv("apply", "-f", d.manifest(witnessed), "--yes", "--timeout", "10m")
+	witness, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP("10.214.47.1"), Port: 8099})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer witness.Close()
+	const points = 7
+	for i, victim := range []string{"leader", "agent", "machine"} {
+		for point := range points {
+			passed := t.Run(fmt.Sprint(victim, "-", point), func(t *testing.T) {
+				scoped := *d
+				scoped.t = t
+				k := &killedRun{
+					servers: &servers{dev: &scoped}, witness: witness, victim: victim, countdown: point,
+					during: rand.New(rand.NewPCG(uint64(i), uint64(point))).IntN(2) == 0,
+				}
+				for n := 1; n <= 3; n++ {
+					k.conns = append(k.conns, k.dial(d.api(n), d.admin()))
+				}
+				k.allVote()
+				k.waitReady("app", 2)
+				k.check(k.drive())
+			})
+			if !passed {
+				return // Its run may still be active.
+			}
+		}
+	}
+}
+
+// killedRun is one run with one kill.
+type killedRun struct {
+	*servers
+	witness *net.TCPListener
+	victim  string
+	// countdown is the number of points before the kill. With during, it comes before the command or approval there has ended.
+	countdown int
+	during    bool
+
+	// commands are those that started, as "MACHINE COMMAND"; lost is the machine that was killed, if any.
+	commands           []string
+	lost               string
+	approvals, retries int
+}
+
+// point passes one point of the run, which proceed completes.
+func (k *killedRun) point(slot string, proceed func()) {
+	if k.during {
+		defer proceed()
+	} else {
+		proceed()
+	}
+	if k.countdown--; k.countdown != -1 {
+		return
+	}
+	switch k.victim {
+	case "leader":
+		k.killServer(k.leader())
+	case "agent":
+		pid := initOf(k.t, k.bySlot("app")[slot].Metadata.Name)
+		output(k.t, "nsenter", "-t", fmt.Sprint(pid), "-a", "systemctl", "kill", "--kill-whom=main", "--signal=KILL", "provisionr-agent")
+	case "machine":
+		k.lost = slot
+		if err := syscall.Kill(initOf(k.t, k.bySlot("app")[slot].Metadata.Name), syscall.SIGKILL); err != nil {
+			k.t.Fatal(err)
+		}
+	}
+}
+
+// drive starts a run and returns it once it has ended.
+func (k *killedRun) drive() *provisionrv1.WorkflowRun {
+	name := strings.Fields(k.pv("workflow", "run", "flow", "--detach"))[1]
+	k.point("app-1", func() {})
+	ctx, cancel := context.WithTimeout(k.t.Context(), 5*time.Minute)
+	defer cancel()
+	for i := 0; ctx.Err() == nil; i++ {
+		k.serveCommand()
+		run, err := provisionrv1.NewWorkflowServiceClient(k.conns[i%len(k.conns)]).GetWorkflowRun(ctx,
+			&provisionrv1.GetWorkflowRunRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE})
+		switch {
+		case err != nil: // This server is restarting.
+		case run.GetEnded() != nil:
+			return run
+		case run.GetState() == runstate.Paused:
+			k.t.Log(run.GetReason())
+			k.waitReady("app", 2)
+			k.retries++
+			k.pv("workflow", "retry", name)
+		case run.GetState() == runstate.Waiting && len(run.GetSteps()[1].GetGate().GetAnswers()) == 0:
+			k.approvals++
+			k.point("app-1", func() { k.pv("workflow", "approve", name, "--yes") })
+		}
+	}
+	k.t.Fatalf("the run did not end:\n%s", k.pv("workflow", "show", name))
+	return nil
+}
+
+// serveCommand records and releases the next command, if one starts soon.
+func (k *killedRun) serveCommand() {
+	_ = k.witness.SetDeadline(time.Now().Add(200 * time.Millisecond))
+	conn, err := k.witness.Accept()
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+	line, err := bufio.NewReader(conn).ReadString('\n')
+	if err != nil {
+		return // It was killed before it could report.
+	}
+	if strings.Contains(line, "finish") && k.approvals == 0 {
+		k.t.Error("the last step ran without approval")
+	}
+	k.commands = append(k.commands, strings.TrimSpace(line))
+	k.point(strings.Fields(line)[0], func() { _, _ = io.WriteString(conn, "\n") })
+}
+
+func (k *killedRun) check(run *provisionrv1.WorkflowRun) {
+	t := k.t
+	t.Logf("%q, %d retries", k.commands, k.retries)
+	if run.GetState() != runstate.Succeeded || k.approvals != 1 || k.countdown >= 0 {
+		t.Errorf("the run is %s (%s) after %d approvals; killed: %v", run.GetState(), run.GetReason(), k.approvals, k.countdown < 0)
+	}
+	if k.victim == "leader" && k.retries > 0 {
+		t.Error("a leader change paused the run")
+	}
+	for _, command := range []string{"app-1 stop", "app-1 start", "app-2 stop", "app-2 start", "app-1 finish"} {
+		if !slices.Contains(k.commands, command) && strings.Fields(command)[0] != k.lost {
+			t.Errorf("%s never ran", command)
+		}
+	}
+	if repeats := len(k.commands) - len(slices.Compact(slices.Sorted(slices.Values(k.commands)))); repeats > k.retries {
+		t.Errorf("%d commands were repeated, with %d retries", repeats, k.retries)
+	}
+	// Both machines are in one wave, so only the budget keeps them from being stopped together.
+	stopped := ""
+	for _, command := range k.commands {
+		switch slot, verb, _ := strings.Cut(command, " "); {
+		case verb != "stop" || slot == k.lost:
+			stopped = ""
+		case stopped != "" && stopped != slot:
+			t.Errorf("%s was stopped while %s was", slot, stopped)
+		default:
+			stopped = slot
+		}
+	}
+}
