@@ -1,12 +1,12 @@
-// Package agent is the composition root of the agent: identity, link, cache, convergence, proofs, and the name service of
-// the machine.
+// Package agent is the agent's composition root. It wires together identity, link, cache, convergence, proofs and the
+// machine's DNS stub.
 //
-// Data flows one way. A desired state comes from the cache at start, and from the link whenever the servers have a newer
-// one; it is on disk before anything is done about it. It becomes a list of resources, which the runner keeps right, and
-// feeds the DNS stub. Each finished run, and each change of its outcome, leads to new proofs. What changed in runs and
-// proofs goes to the outbox, which the link empties when a server can be reached. No part waits for a server: with all
-// of them gone the machine is kept right, proven and resolving all the same.
+// Data flows one way. The desired state comes from the cache at startup and from the link whenever the servers have a newer
+// one; it is written to disk before it is acted on. It feeds the DNS stub and is turned into a list of resources, which the
+// runner converges. A run that changes something triggers new proofs. Changes and proofs go to the outbox, which the link
+// drains while a server is reachable. Nothing blocks on a server: without one, the machine still converges, proves its
+// assumptions and resolves names.
 //
-// An idle agent does a full check and a write of its status file a minute, and a set of proofs every five minutes, more
-// often only while one of them is not proven.
+// An idle agent runs a full check and writes its status file once a minute. It repeats its proofs every five minutes, and
+// more often while one of them does not hold.
 package agent

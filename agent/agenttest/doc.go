@@ -1,3 +1,3 @@
-// Package agenttest is a server for tests of the agent: real gRPC over real mutual TLS on loopback, with an authority of
-// its own. It issues certificates as a server does and hands each session to the test, which plays the rest.
+// Package agenttest is a server for agent tests: real gRPC over mutual TLS on loopback, with its own certificate authority.
+// It issues certificates like a real server and hands each session to the test, which scripts the server's side.
 package agenttest

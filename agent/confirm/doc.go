@@ -1,11 +1,12 @@
-// Package confirm makes changes that can cut a machine off so that it comes back by itself.
+// Package confirm implements commit-confirm for changes that could lock a machine out.
 //
-// A change of a guarded resource is made only while the machine is connected. What can be reached before is found out first;
-// how to undo the change is written down, and a watchdog of the service manager is armed, which works where the agent is dead
-// or hangs. Then the change is made, and confirmed by a fresh connection to a server, from which the same ports must be
-// reached from outside as before. What is not confirmed is undone at once, by the watchdog, or at the agent's next start,
-// whichever comes first, and is not tried again for a while. What was confirmed once is repaired without asking anybody.
+// A guarded resource is changed only while the agent is connected to a server. The agent first records which ports are
+// reachable from outside, saves an undo record and arms a systemd timer as a watchdog, which fires even if the agent dies
+// or hangs. It then applies the change and confirms it: a new connection to a server must succeed, and the same ports must
+// still be reachable. An unconfirmed change is undone by the agent, by the watchdog or at the agent's next start, whichever
+// comes first, and is not retried for a while. Drift from a configuration that was already confirmed is repaired without a
+// new confirmation.
 //
-// Whether a change is confirmed is one file on disk that is written at once: a crash between any two steps leaves a change that
-// is confirmed, or one that will be undone. Undoing twice does the same as undoing once.
+// Confirmation is a single atomic file write, so a crash at any point leaves a change that is either confirmed or will be
+// undone. Undoing is idempotent.
 package confirm

@@ -1,9 +1,8 @@
-// Package dnsclient asks a DNS server a question, over UDP or TCP, for those on the machine that have to say which server they
-// mean.
+// Package dnsclient sends one DNS query to one given server, over UDP or TCP.
 //
-// Messages go in and out as octets: who asks makes the query and reads the answer. An answer is taken only from the server, with
-// the id and the question that were sent (RFC 5452); whether the server is right is for the caller to judge, and so is whom to ask
-// next, and over TCP when an answer has TC set.
+// Messages are passed in wire format: the caller builds the query and parses the response. A response is accepted only if
+// it comes from that server and has the query's ID and question (RFC 5452). The caller decides whether to trust it, which
+// server to try next, and whether to retry a truncated response over TCP.
 //
-// Bounds: one socket and one message of 4 KiB over UDP, 64 KiB over TCP, for each exchange, which ends with its context.
+// Each exchange uses one socket and one buffer (4 KiB for UDP, 64 KiB for TCP), and ends when its context does.
 package dnsclient

@@ -1,2 +1,3 @@
-// Package facts finds out what an agent says about its machine, from files alone: it is cheap enough for each full check.
+// Package facts collects what the agent reports about its machine. It only reads files, so it can run after every full
+// check.
 package facts

@@ -1,11 +1,11 @@
-// Package identity is who the machine is: its key, its certificate, and whom it trusts.
+// Package identity manages the machine's private key, certificate and trusted roots.
 //
-// The key is made on the machine and is on disk before it is first used, so that a Join whose answer was lost is repeated
-// with the same key. The one-time token comes from the bootstrap file, which cloud-init wrote, and is removed from it once
-// a certificate is on disk. Certificate, roots and endpoints are on disk before they are used.
+// The key is generated on the machine and saved before its first use, so a Join whose response was lost is retried with the
+// same key. The one-time join token comes from the bootstrap file that cloud-init wrote, and is removed from that file once
+// a certificate is saved. The certificate, roots and endpoints are also saved before they are used.
 //
-// Time: certificates are verified without relying on the machine's clock being right. Join pins the authority's key and
-// looks at no time; each answer of a server carries the server's time, from which the correction is kept. Later handshakes
-// accept a server whose certificate is valid by the machine's clock, by the corrected one, or by the server time last heard
-// carried on by the monotonic clock: a clock that was wrong, and one that was put right since, both work.
+// Certificate verification does not depend on a correct clock. Join pins the authority's key and ignores validity periods.
+// Every server response carries the server's time, from which the agent derives its clock offset. Later handshakes accept a
+// certificate that is valid by the machine's clock, by that clock plus the offset, or by the last server time advanced by
+// the monotonic clock. This covers both a clock that is wrong and one that has since been corrected.
 package identity

@@ -1,5 +1,5 @@
-// Package programs keeps programs of ours that the servers hand out, by the SHA-256 of their content.
+// Package programs stores the Provisionr binaries that the servers distribute, addressed by SHA-256.
 //
-// They are at /usr/local/lib/provisionr/NAME-HASH, with the first twelve hex digits of the hash, and complete once they have
-// that name: what is fetched so far is in a file ending in .part, which a later attempt goes on with.
+// A binary is stored as /usr/local/lib/provisionr/NAME-HASH, where HASH is the first twelve hex digits. A file of that name
+// is always complete: downloads go to a .part file, which a later attempt resumes.
 package programs

@@ -1,22 +1,25 @@
-// Package resource is the home of the kinds of things that the agent keeps as desired, one package each. It has no code.
+// Package resource has no code. Each of its subpackages implements one kind of resource that the agent manages.
 //
-// Every kind makes its resources by New(state, host), and they come in this order, which they declare themselves:
+// Every kind builds its resources with New(state, host). They declare these dependencies:
 //
-//	hosts, resolver, repository, proxy, ospolicy   nothing before them, but what names or proxies they need themselves
+//	hosts, resolver, repository, proxy, ospolicy   only the names or proxies that they need themselves
 //	package                                        hosts/hostname, resolver, repository, proxy
 //	group, module, timezone, locale, ntp           package
-//	user                                           package, groups that there shall be
+//	user                                           package, the groups to be created
 //	sysctl, filesystem                             package, module
-//	swap                                           package, the file system that it is on
-//	file                                           package, group, user, file systems and directories on the way to it
-//	download                                       resolver, and owners
+//	swap                                           package, the file system that holds it
+//	file                                           package, group, user, the file systems and directories in its path
+//	download                                       resolver, its owner
 //	network, firewall, vpn, sshd                   package, and what each declares
 //	service                                        all of the above that it may use
 //
-// Which packages the others need is known to internal/implied, so that they are in the one transaction of packages.
+// internal/implied lists the packages that other kinds need, so that one transaction installs them all.
 //
-// Rules for all: Check has no side effect, runs no program and is cheap; Apply is safe to repeat and to kill at any point;
-// what must be told of a change (a service, a daemon) is noted on disk before the change, so that a crash loses no reload;
-// a diff never shows what not everybody on the machine may read. Kinds do not know each other: what they share is in the
-// packages below internal.
+// Every kind follows these rules:
+//
+//   - Check is cheap, has no side effects and runs no programs.
+//   - Apply is idempotent and may be killed at any point.
+//   - A reload or restart that a change requires is recorded on disk before the change, so a crash cannot lose it.
+//   - A diff never shows content that is not world-readable.
+//   - Kinds do not import each other. Shared code lives under internal.
 package resource

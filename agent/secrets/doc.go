@@ -1,5 +1,5 @@
-// Package secrets keeps the values that the machine's desired state refers to, so that it is converged to without a server.
+// Package secrets caches the secrets that the desired state refers to, so the machine can converge without a server.
 //
-// A value is a file that root alone may read, by name and revision. It is fetched when a desired state refers to it for the first
-// time, and removed when none does. No value is in an error, a log or a diff.
+// Each value is stored by name and revision in a file that only root can read. It is fetched on first use and deleted when
+// the desired state no longer refers to it. Values never appear in errors, logs or diffs.
 package secrets

@@ -1,9 +1,9 @@
-// Package simulated runs the agent for machines that are simulated: the real identity, join over TLS, link, cache,
-// convergence, reports and status of package agent, for any number of machines in one process.
+// Package simulated runs agents for any number of simulated machines in one process. Identity, TLS join, link, cache,
+// convergence, reports and status are the real code of package agent.
 //
-// What is not real is the machine. It is a directory: host name, hosts table and files are written there by the resources
-// of real machines. Packages, accounts, services, firewall, time and resolver are remembered in memory under the names and
-// in the order of the real resources, and each changes when what it stands for does. Proofs that rest on convergence say
-// what came of it; those that would need a network of its own (names, clock, firewall, ssh) are answered by the
-// simulation, and say so. No command of an operator runs: it would run on the host of the simulation.
+// A simulated machine is a directory, to which the real resources write the host name, hosts file and files. Packages,
+// accounts, services, firewall, time and resolver are in-memory resources with the names and order of the real ones; each
+// changes when its part of the desired state does. Proofs based on convergence report its real result. Proofs that need a
+// network (names, clock, firewall, ssh) are simulated and say so. Operator commands are rejected, because they would run on
+// the simulation's host.
 package simulated

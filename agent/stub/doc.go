@@ -1,10 +1,9 @@
-// Package stub is the machine's own name service, on 127.0.0.62 port 53, UDP and TCP.
+// Package stub is the machine's DNS stub resolver, on 127.0.0.62 port 53, UDP and TCP.
 //
-// It answers the names of its own pool, and of the pools that the desired state refers to, from that state alone: forward
-// and reverse, with or without servers. All other names of the cluster it asks of the cluster's DNS servers, and
-// remembers the answers for the time when none of them lives. Every other name goes to the servers that the machine had
-// before.
+// It answers forward and reverse queries for its own pool, and for the pools that the desired state refers to, from that
+// state alone. It forwards other cluster names to the cluster's DNS servers and caches the answers for use when none is
+// reachable. All remaining names go to the machine's original name servers.
 //
-// Bounds: 256 queries in flight, 192 of them to other servers than the cluster's, 16 for one question (so that a loop
-// through another resolver ends), 1024 remembered answers of at most 4 KiB. There are no timers while nothing is asked.
+// At most 256 queries are in flight: up to 192 to servers outside the cluster, and up to 16 for the same question, which
+// breaks forwarding loops. The cache holds 1024 answers of at most 4 KiB. An idle stub runs no timers.
 package stub

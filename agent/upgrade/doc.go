@@ -1,8 +1,8 @@
-// Package upgrade replaces the agent by another one, which proves itself or is taken back.
+// Package upgrade replaces the agent's binary and rolls back if the new one does not connect.
 //
-// Agents are kept by hash beside each other, and what the unit runs is a link to one of them. An upgrade fetches and tries the
-// new program, writes down what it does, arms a watchdog of the service manager that runs the old program, moves the link, and
-// has the unit started anew. When the new agent has a session it ends the upgrade. Otherwise the watchdog moves the link back
-// and starts the old one, whose next report says why. A watchdog does not outlive a boot: after one the old program is started
-// first, by a drop-in of the unit, and takes the upgrade back. The link always leads to a whole program: it is replaced in one step.
+// Binaries are stored side by side by hash, and the unit runs a symbolic link that is replaced atomically. An upgrade
+// downloads and test-runs the new binary, records the upgrade on disk, arms a systemd timer that runs the old binary as a
+// watchdog, moves the link and restarts the unit. The new agent completes the upgrade once it has a session. Otherwise the
+// watchdog restores the link and starts the old agent, which reports the reason. Timers do not survive a reboot, so a
+// drop-in runs the old binary first after one to roll the upgrade back.
 package upgrade

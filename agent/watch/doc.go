@@ -1,7 +1,7 @@
-// Package watch tells when something that a desired state is about changes: files (inotify), units (D-Bus), our nftables table
-// and the network (netlink). It costs nothing while nothing happens.
+// Package watch reports changes to what the agent manages: files (inotify), units (D-Bus), the nftables table and the
+// network (netlink). It uses no CPU while nothing changes.
 //
-// An event only says where to look: what it means is found by a check. A source may tell too much, and it says so itself where
-// it may have told too little: after its queue overflowed, and after it was away, all is to be checked. Sources that this
-// machine lacks are tried again once a minute; what they would tell is found by the regular full check.
+// An event only selects resources to check, so spurious events are harmless. A source that may have missed events, after a
+// queue overflow or a reconnect, requests a full check. An unavailable source is retried at least once a minute; meanwhile
+// the periodic full check finds the drift.
 package watch

@@ -1,3 +1,3 @@
-// Package hosttest holds in-memory stand-ins for the seams of package host: scripted commands, units without systemd, and
-// a host on a temporary directory. They are safe for use by several goroutines.
+// Package hosttest provides test doubles for package host: scripted commands, in-memory units, and a host rooted in a
+// temporary directory. All are safe for concurrent use.
 package hosttest

@@ -1,15 +1,15 @@
-// Package download keeps binaries and archives that are named by URL and SHA-256.
+// Package download installs files and archives identified by URL and SHA-256.
 //
-// What is fetched lies beside its target until it is verified, so that an interrupted transfer is resumed and the target is
-// replaced in one step: a file by rename, a directory by exchange with the newly unpacked one. A directory that we did not
-// make is never replaced, unless it is empty, and a file not by a directory. A file that was there before us is kept in
-// [conffile.KeptDir]. What is no longer listed goes, and what was there before comes back; a directory in which there is more than
-// came with the archive stays.
+// A download is stored next to its target until it is verified. An interrupted transfer is resumed, and the target is
+// replaced atomically: a file by rename, a directory by exchange with the newly unpacked one. A non-empty directory that
+// the agent did not create is never replaced, and a file is never replaced by a directory. A pre-existing file is backed up
+// in [conffile.KeptDir]. When a download leaves the manifest it is removed and the backup is restored; a directory is left
+// in place if files were added to it.
 //
-// An archive is untrusted beyond its hash: names that are absolute or lead out, links that lead out, devices, pipes and
-// sockets are refused; set-id bits are dropped; size and number of files are bounded. Archives are tar, plain or compressed
-// with gzip, xz or zstd (the last two by the programs of these names), and zip, told apart by their first bytes.
+// Archives are untrusted even when their hash matches. Absolute paths, paths and links that escape the target, devices,
+// pipes and sockets are rejected; set-id bits are dropped; size and file count are limited. The format is detected from the
+// first bytes: zip, or tar that is plain or compressed with gzip, xz or zstd (the last two need those programs).
 //
-// Check is cheap: a note in the agent's state says what was made, with size, times and hash of each file. Attributes are
-// compared every time, content only after [conffile.FullEvery], and more rarely the more there is.
+// The agent records the size, times and hash of every file it installs. Check compares attributes every time and content at
+// most every [conffile.FullEvery], less often for large downloads.
 package download

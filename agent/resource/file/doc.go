@@ -1,17 +1,16 @@
-// Package file keeps the pool's files: content, rendered template or the value of a secret, with mode and owner; directories,
-// symbolic links, and absence.
+// Package file manages the pool's files, directories and symbolic links, with their mode and owner, or their absence. A
+// file's content is a literal, a rendered template or a secret.
 //
-// A file is compared by content at every check, so that a change that keeps its size and times is found as well. Templates see
-// the machine, its pool's members, the pool's variables and secrets as internal/tmpl defines them: a template depends on facts
-// of the desired state only and renders the same until they change. Values of secrets are asked for when they are first
-// needed, and no diff or error ever shows them or what stood in their place. Owners are looked up in the machine's own
-// passwd(5) and group(5) at each check, because packages and users that come first may create them.
+// Every check compares content, so it also finds a change that preserves size and times. Templates (see internal/tmpl) can
+// use the machine, the pool's members, variables and secrets; their output depends only on the desired state. Secrets are
+// fetched on first use, and no diff or error shows a secret or the content it replaced. Owners are looked up in passwd(5)
+// and group(5) at every check, because packages and users earlier in the run may create them.
 //
-// What is not given of mode and owner is as it was before us. What we replace is kept in [conffile.KeptDir], once: what we wrote
-// ourselves is not. When a file is no longer listed, what was there before comes back; what is ours goes, but for a directory with
-// something in it. A service that was started with the file is restarted without it.
+// A mode or owner that the manifest omits keeps its original value. The original file is backed up once in
+// [conffile.KeptDir]. When a file leaves the manifest the original is restored; without one, the file is removed, unless it
+// is a non-empty directory. A service that was started with the file is then restarted.
 //
-// A directory comes before what is in it. Its parents are made with mode 0755, for the owner of what the manifest has in them
-// where that is one, else for root. Nothing that is not a directory is replaced by one, and no directory by anything else; an
-// absent directory is removed only if it is empty.
+// A directory is applied before its contents. Missing parents get mode 0755 and the owner of the manifest's entries in them
+// if those have a single owner, otherwise root. A directory never replaces, and is never replaced by, another type of file.
+// A directory marked absent is removed only if it is empty.
 package file

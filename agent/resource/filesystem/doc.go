@@ -1,16 +1,17 @@
-// Package filesystem makes file systems on disks that have none, and mounts them by their UUID through systemd units.
+// Package filesystem formats blank disks and mounts them by UUID through systemd units. Containers have no disks.
 //
-// What is on a disk is never overwritten: it is looked for by an own reader of signatures, without a program, and a file
-// system or partition table is only made where the first and last mebibyte are empty. Before it is made, its UUID is noted on
-// disk, so that what a crash left unfinished is finished; anything else that is found there is an error that names it. A file
-// system of the wanted type and label is taken as it is: a disk that outlived its machine keeps its data.
+// Existing data is never overwritten. The package reads disk signatures itself, and creates a file system or partition
+// table only if the disk's first and last MiB are empty. The new UUID is recorded first, so formatting that a crash
+// interrupted can be finished. A file system with the desired type and label is adopted, so a disk that outlives its
+// machine keeps its data. Any other content is reported as an error.
 //
-// A file system that is no longer listed is unmounted, after the services that leave with it; what is on its disk stays, and
-// is mounted again when it is listed again.
+// A file system that leaves the manifest is unmounted, after the services that leave with it have stopped. Its data stays
+// on the disk and is mounted again if the entry returns.
 //
-// A disk given by number is the one that has the file system already, by its UUID or by type and label, whatever the kernel calls it: so
-// a disk that was kept is found on the next machine. Else it is the one that the server gave the number, where the disk tells: at EC2 and
-// Compute Engine. Else it is the n-th of those that are left and not the system's own, in order of the number at the end of their serials
-// where all have one, else in order of the kernel's names. A container has no disks of
-// its own.
+// A disk given by number is identified by the first of these rules that applies:
+//
+//   - The disk that already holds the file system, by UUID or by type and label. This finds a kept disk on a new machine.
+//   - On EC2 and Compute Engine, the disk that the server attached under that number.
+//   - The n-th remaining non-system disk, ordered by the number that ends its serial if all have one, otherwise by kernel
+//     name.
 package filesystem

@@ -1,5 +1,5 @@
-// Package group keeps the pool's groups of accounts: their presence, number and absence.
+// Package group creates and removes the pool's groups.
 //
-// The number of a group that exists is not changed, because files carry it: a contradiction is an error. A group that we
-// made goes when nothing lists it any more and no account has it. The group with number 0 is never removed.
+// The GID of an existing group is never changed, because files refer to it; a mismatch is an error. A group that the agent
+// created is removed once it is no longer listed and no account uses it. GID 0 is never removed.
 package group

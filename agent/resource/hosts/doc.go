@@ -1,6 +1,6 @@
-// Package hosts keeps the machine's own name: the host name and /etc/hosts.
+// Package hosts manages the host name and /etc/hosts.
 //
-// The machine's fully qualified name stands for its own address, never for a loopback address: Debian's 127.0.1.1 line hides
-// faults of DNS and makes servers listen where no peer reaches them. Lines that people add below the marker in /etc/hosts
-// are kept, unless they claim the machine's own names or address.
+// The fully qualified name maps to the machine's real address, never to loopback: Debian's 127.0.1.1 line hides DNS faults
+// and makes servers listen where peers cannot reach them. Lines added below the marker in /etc/hosts are preserved unless
+// they use the machine's own names or address.
 package hosts

@@ -1,6 +1,6 @@
-// Package module keeps kernel modules: loaded now and at every boot with their options, or kept from being loaded.
+// Package module loads kernel modules, now and at every boot, or blocks them. Containers cannot manage modules.
 //
-// What is absent is put where modprobe(8) finds that it must not load it, and is unloaded where nothing uses it; what is in
-// use stays until the next boot. Options count from the next time that the module is loaded. Our files of modules that are no
-// longer listed are removed; the modules themselves stay loaded. A container has no modules of its own.
+// A module marked absent is blocked in the configuration of modprobe(8) and unloaded; if it is in use, it stays until the
+// next boot. Options take effect the next time the module is loaded. When a module leaves the manifest, the agent's files
+// for it are removed and the module stays loaded.
 package module

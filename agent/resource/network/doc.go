@@ -1,11 +1,9 @@
-// Package network keeps what the machine's own interface has beside what its provider gave it: MTU, further addresses,
-// routes. The own interface is the one that has the machine's address.
+// Package network manages the MTU, extra addresses and routes of the interface that has the machine's address.
 //
-// A change is made at once, by rtnetlink, and kept over boots by whatever manages the interface, which a pure function over
-// facts decides: a drop-in of systemd-networkd (which is also how netplan's files come into effect there), a dispatcher
-// script of NetworkManager, or a hook of ifupdown. Where nothing manages it, the agent brings it back when it starts. No manager
-// is restarted: none loses a lease or an address for this.
+// Changes are applied immediately through rtnetlink and persisted for whatever manages the interface: as a systemd-networkd
+// drop-in (which also covers netplan), a NetworkManager dispatcher script or an ifupdown hook. On an unmanaged interface
+// the agent reapplies them at startup. No network manager is restarted, so no lease or address is lost.
 //
-// What was added is noted on disk before it is, so that what is taken out of the manifest is removed, and nothing else. Every
-// change is guarded: it may cut the machine off, and is undone then.
+// Additions are recorded on disk first, so exactly those are removed when they leave the manifest. Every change is guarded:
+// it is undone if it cuts the machine off.
 package network

@@ -1,13 +1,12 @@
-// Package ntp keeps time: the sources of the daemon that does, and its service enabled and running.
+// Package ntp configures the time daemon's sources and keeps it enabled and running.
 //
-// The daemon is chrony, or systemd-timesyncd where the distribution's image has it and chrony neither is there nor wanted. A
-// pure function over facts decides that.
+// The daemon is chrony, or systemd-timesyncd if the image has it and chrony is neither installed nor requested.
 //
-// Where servers or pools are given they are the only sources: the pool, server and makestep lines of the distribution's own
-// configuration of chrony are commented out with a mark, and come back when none are given. Servers are asked quickly at first
-// (iburst) and then every 16 to 64 s, and the clock is stepped in the first updates only, so that programs that run already
-// never see it jump.
+// Configured servers and pools are the only sources: the pool, server and makestep lines in the distribution's chrony
+// configuration are commented out with a marker, and restored when none are configured. Servers are polled rapidly at first
+// (iburst), then every 16 to 64 s. The clock is stepped only during the first updates, so it does not jump later under
+// running programs.
 //
-// A container may not set the clock of its host. There systemd would skip chrony; a drop-in lifts the condition and runs
-// chronyd -x, which observes and does not set. systemd-timesyncd cannot observe, and does not run there.
+// A container cannot set its host's clock, so systemd would skip chrony there. A drop-in removes that condition and runs
+// chronyd -x, which only measures the offset. systemd-timesyncd has no such mode and does not run in containers.
 package ntp

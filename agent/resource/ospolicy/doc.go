@@ -1,11 +1,12 @@
-// Package ospolicy keeps how the operating system looks after itself: automatic upgrades, SELinux and AppArmor.
+// Package ospolicy manages automatic upgrades, SELinux and AppArmor.
 //
-// Automatic upgrades are unattended-upgrades with apt and dnf-automatic with dnf; the package resource implies those
-// packages. The system's own timers refresh lists and fetch; what is installed restarts what it brings, so that it waits for the
-// machine's turn. They never reboot the machine: servers coordinate that. What SELinux and AppArmor can change at run time is
-// changed at once; what takes a boot is written down, and the resource says that a boot is needed. In a machine that shares
-// its kernel both are unsupported, as they are the host's.
+// Upgrades use unattended-upgrades with apt and dnf-automatic with dnf; the package resource installs them. The system's
+// timers only refresh lists and download. Installing can restart services, so it waits for the machine's turn. Upgrades
+// never reboot the machine; the servers coordinate reboots.
 //
-// Of a part of the policy that is no longer asked for, our files go: the system's own settings count again. SELinux stays in
-// the mode that it was given.
+// SELinux and AppArmor settings are applied immediately where possible. Otherwise they are saved for the next boot, and the
+// resource reports that a reboot is needed. Neither is supported on a machine that shares its host's kernel.
+//
+// When part of the policy leaves the manifest, the agent's files are removed and the system's settings apply again. SELinux
+// stays in its current mode.
 package ospolicy

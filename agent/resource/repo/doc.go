@@ -1,18 +1,17 @@
-// Package repo keeps where packages come from: the pool's repositories, each with its own key, and the network's mirrors of
-// the operating system's own archives.
+// Package repo manages package sources: the pool's repositories with their keys, and the network's mirrors of the
+// distribution's archives.
 //
-// With apt a repository is a deb822 source (sources.list(5)) bound to its key by Signed-By, so that one archive's key never
-// vouches for another. With dnf it is a .repo file with gpgcheck: packages are signed, and metadata where the repository signs it. A key
-// that is named by URL is fetched, and verified by its SHA-256 before it is written. Sources and keys that an earlier state
-// had made are removed; sources that others made are left alone, and a repository of the name of one is refused.
+// With apt, a repository is a deb822 source (sources.list(5)) bound to its key by Signed-By, so one archive's key never
+// vouches for another. With dnf, it is a .repo file with gpgcheck; metadata is verified too if the repository signs it. A
+// key given by URL is verified by SHA-256 before it is written. The agent removes its own sources and keys when they leave
+// the manifest. It never touches other sources, and rejects a repository that has the name of one.
 //
-// Apt reads no source at all, security updates included, where two of them differ in whose signature counts for one archive.
-// Where another source reads an archive of a repository already, ours names the same key, and only what that one leaves out. The
-// package manager is asked before anything gets in place: it reads the repository by itself, with the repository's own key, in a
-// directory of its own, and tells whether all sources go together. What it refuses stays as it was. Later on apt reads all sources
-// after each change and once a day, and its answer is what proves them.
+// If two sources name different keys for one archive, apt refuses to read any source, including security updates. So when
+// an existing source already covers a repository's archive, the new source names the same key and lists only what the
+// existing one lacks. Before a repository is installed, the package manager reads it in a scratch directory with the
+// repository's own key and checks that all sources are compatible. If that fails, nothing changes. apt then reads all
+// sources after every change and once a day; the result is the repositories proof.
 //
-// Mirrors change the beginnings of URIs in the system's own sources, and nothing of how they are signed. What was there is
-// kept in the agent's state, and comes back when the mirrors go. A source that somebody else changed since is theirs, and is
-// taken for the original.
+// Mirrors replace URI prefixes in the system's sources and do not affect signing. The originals are backed up and restored
+// when the mirrors are removed. A source that someone else edits becomes the new original.
 package repo

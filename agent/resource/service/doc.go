@@ -1,18 +1,18 @@
-// Package service keeps systemd units: their content or a drop-in, masked or not, running or stopped, and enabled or not.
+// Package service manages systemd units: their unit file or drop-in, and whether they are masked, running and enabled. SysV
+// init scripts are treated as units.
 //
-// Services come last: their packages, files, accounts, names, time and firewall are in place before they start. A unit is
-// restarted when the content of its own files, or of a file that it names, changed since the agent started it; the contents'
-// hashes are kept on disk, so that a change made while the agent or the machine was down counts as well, and so does a file
-// that was written over with the same content not. It is restarted as well when its program, or a library that it runs, was
-// replaced under it, as by an upgrade of a package. A unit that does not come up fails with the last lines of its journal.
+// Services are applied last, after their packages, files, accounts, names, time and firewall. A unit is restarted when the
+// content of its unit files or restartOn files differs from what it was started with. The hashes are stored on disk, so a
+// change made while the agent was down counts, and rewriting identical content does not. A unit is also restarted when its
+// executable or one of its libraries has been replaced, for example by a package upgrade. If a unit fails to start, the
+// error includes the end of its journal.
 //
-// A unit that does its work and ends is started once, and again when its files changed. One that is to be stopped, and that a
-// timer, path or socket starts, is not interrupted. Of a template only the files are kept; its instances are services of their own,
-// which are restarted when it changes.
+// A oneshot unit runs once, and again when its files change. A unit listed as stopped is not interrupted when a timer, path
+// or socket has activated it. For a template only the files are managed; its instances are separate services, which restart
+// when the template changes.
 //
-// A unit file of the system's administrator that ours replaces is kept, and comes back when the manifest has none any more.
-// A unit file in /etc/systemd/system that the manifest no longer has is removed if it is ours, which its first line says, and
-// so is a drop-in of ours. When a whole service is no longer listed, one that was all ours is stopped first, and so are instances of
-// a template of ours; one of a package keeps running as it is, and keeps how it is enabled or masked.
-// SysV init scripts are units like others here; package host knows how they are enabled.
+// An administrator's unit file is backed up before it is replaced, and restored when the manifest no longer provides one.
+// The agent recognizes its own unit files and drop-ins by their first line and removes them when they leave the manifest.
+// When a whole service leaves, units defined by the agent are stopped first, including template instances. A packaged
+// service keeps its running, enabled and masked state.
 package service

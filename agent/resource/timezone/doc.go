@@ -1,6 +1,5 @@
-// Package timezone keeps the machine's time zone: the link /etc/localtime (localtime(5)), and on Debian and its like
-// /etc/timezone, which says the same to programs that cannot read a link.
+// Package timezone sets the /etc/localtime link (localtime(5)) and, on Debian and its derivatives, /etc/timezone.
 //
-// The zone must be one that package tzdata has; a link to nothing would silently mean UTC. Without one in the manifest the machine
-// gets back the one that it had before.
+// The zone must exist in tzdata, because a dangling link silently means UTC. When the time zone leaves the manifest, the
+// original one is restored.
 package timezone

@@ -1,10 +1,9 @@
-// Package conffile keeps regular files as desired: content, permission bits and owner, or their absence.
+// Package conffile checks and writes regular files: their content, mode and owner, or their absence.
 //
-// Invariants: a file is only written when it differs; a reader finds the old content or the new, never a part; a path is
-// resolved below the host's root like in a chroot, and symbolic links within it are followed only where they belong to the
-// agent's own user, so that no other user of the machine can lead the agent astray. A symbolic link in a file's own place
-// is replaced.
+// Writes are atomic: a reader sees the old content or the new. Paths are resolved below the host's root as in a chroot. A
+// symbolic link in a path is followed only if the agent's user owns it, so other users cannot redirect a write. A symbolic
+// link in place of the file itself is replaced.
 //
-// Checking is cheap: a file whose inode, size and times are those of the last comparison is taken as unchanged, and all are
-// compared by content again after [FullEvery], because size and times can lie.
+// A file whose inode, size and times match those of the last comparison is assumed unchanged. Because that can miss a
+// change, content is compared again after [FullEvery].
 package conffile

@@ -1,5 +1,5 @@
-// Package netlink speaks the kernel's netlink protocol (netlink(7)) for resources: requests with their acknowledgement,
-// listings, and attributes. What the messages mean is their callers'.
+// Package netlink is a minimal netlink(7) client: acknowledged requests, dumps and attributes. Callers interpret the
+// messages.
 //
-// A connection belongs to the network namespace of the thread that opened it, and to one goroutine at a time.
+// A connection belongs to the network namespace of the thread that opened it. It is not safe for concurrent use.
 package netlink

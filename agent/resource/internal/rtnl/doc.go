@@ -1,5 +1,4 @@
-// Package rtnl reads and changes links, addresses and routes of the machine by rtnetlink(7), without running a program.
+// Package rtnl reads and changes links, addresses and routes through rtnetlink(7).
 //
-// Only the main routing table is looked at. Adding what is there and deleting what is not are no errors, so that a change
-// may be repeated.
+// It uses only the main routing table. Changes are idempotent: adding an existing entry or deleting a missing one succeeds.
 package rtnl
