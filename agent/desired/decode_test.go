@@ -84,8 +84,8 @@ func TestDecode(t *testing.T) {
 	for _, m := range s.Members["zk"] {
 		order = append(order, m.Name)
 	}
-	if !slices.Equal(order, []string{"zk-1", "zk-2", "zk-3"}) || s.Self().Name != "zk-2" || len(s.Peers()) != 1 || s.PoolGeneration != 4 {
-		t.Errorf("members %v, self %v, peers %v", order, s.Self(), s.Peers())
+	if !slices.Equal(order, []string{"zk-1", "zk-2", "zk-3"}) || len(s.Peers()) != 1 || s.PoolGeneration != 4 {
+		t.Errorf("members %v, peers %v", order, s.Peers())
 	}
 	if m := s.Members["zk"]; !m[0].Ready || m[1].Ready || m[2].Ready {
 		t.Errorf("ready: %v", m)
@@ -149,7 +149,6 @@ func FuzzDecode(f *testing.F) {
 		if s.Machine == nil || s.Pool == nil || strings.ContainsAny(s.Machine.Fqdn, " /\n") {
 			t.Errorf("accepted %v", s.Machine)
 		}
-		s.Self()
 		s.Peers()
 	})
 }

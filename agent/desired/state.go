@@ -56,16 +56,6 @@ type Programs interface {
 	Program(ctx context.Context, name string) (path string, err error)
 }
 
-// Self returns the member that this machine is, or nil while its slot is not in the membership.
-func (s *State) Self() *agentv1.Member {
-	for _, m := range s.Members[s.Machine.GetPool()] {
-		if m.MachineId == s.Machine.MachineId {
-			return m
-		}
-	}
-	return nil
-}
-
 // Peers returns the other members of the machine's own pool that have an address and a machine.
 func (s *State) Peers() []*agentv1.Member {
 	var peers []*agentv1.Member

@@ -47,8 +47,6 @@ type Stub struct {
 
 	mu     sync.Mutex
 	server *dnsserver.Server
-	// ready is replaced by each Run.
-	ready chan struct{}
 }
 
 // world is what one desired state makes of names. It is immutable.
@@ -70,7 +68,7 @@ func New(cfg Config) (*Stub, error) {
 	}
 	cfg.ServerTimeout = cmp.Or(cfg.ServerTimeout, time.Second)
 	cfg.UpstreamTimeout = cmp.Or(cfg.UpstreamTimeout, 3*time.Second)
-	s := &Stub{cfg: cfg, stale: newCache(), calls: calls{running: map[string]*call{}, questions: map[string]int{}}, ready: make(chan struct{})}
+	s := &Stub{cfg: cfg, stale: newCache(), calls: calls{running: map[string]*call{}, questions: map[string]int{}}}
 	s.world.Store(&world{})
 	return s, nil
 }
@@ -113,41 +111,16 @@ func (s *Stub) Run(ctx context.Context) error {
 	s.mu.Lock()
 	err = server.Set(s.world.Load().set.Zones())
 	s.server = server
-	close(s.ready)
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.server, s.ready = nil, make(chan struct{})
+		s.server = nil
 	}()
 	if err != nil {
 		return err
 	}
 	return server.Run(ctx)
-}
-
-// addr waits until the stub listens and returns where.
-func (s *Stub) addr(ctx context.Context) (netip.AddrPort, error) {
-	s.mu.Lock()
-	ready := s.ready
-	s.mu.Unlock()
-	select {
-	case <-ready:
-	case <-ctx.Done():
-		return netip.AddrPort{}, ctx.Err()
-	}
-	s.mu.Lock()
-	server := s.server
-	s.mu.Unlock()
-	if server == nil {
-		return netip.AddrPort{}, errors.New("stub: not running")
-	}
-	select {
-	case <-server.Ready():
-		return server.Addr(), nil
-	case <-ctx.Done():
-		return netip.AddrPort{}, ctx.Err()
-	}
 }
 
 // ParseUpstreams reads a list of addresses, one a line, each with or without a port (53). Lines that are none, and the

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -103,9 +104,6 @@ func run(t *testing.T, s *Stub) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	s.mu.Lock()
-	started := s.ready
-	s.mu.Unlock()
 	go func() { done <- s.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
@@ -113,12 +111,21 @@ func run(t *testing.T, s *Stub) string {
 			t.Errorf("run: %v", err)
 		}
 	})
-	<-started
-	addr, err := s.addr(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	for len(done) == 0 {
+		s.mu.Lock()
+		server := s.server
+		s.mu.Unlock()
+		if server != nil {
+			select {
+			case <-server.Ready():
+				return server.Addr().String()
+			default:
+			}
+		}
+		runtime.Gosched()
 	}
-	return addr.String()
+	t.Fatal("the stub stopped before it listened")
+	return ""
 }
 
 func set(t *testing.T, s *Stub, servers ...*server) {

@@ -19,10 +19,6 @@ const (
 	ifupdown
 )
 
-func (m manager) String() string {
-	return [...]string{"none", "systemd-networkd", "NetworkManager", "ifupdown"}[m]
-}
-
 // facts are what the manager depends on.
 type facts struct {
 	name string

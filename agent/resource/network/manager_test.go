@@ -28,7 +28,7 @@ func TestDetect(t *testing.T) {
 		{"nobody", facts{name: "eth0"}, none, ""},
 	} {
 		if got, file := detect(c.facts); got != c.want || file != c.file {
-			t.Errorf("%s: %s, %q; want %s, %q", c.name, got, file, c.want, c.file)
+			t.Errorf("%v: %v, %q; want %v, %q", c.name, got, file, c.want, c.file)
 		}
 	}
 }
@@ -47,10 +47,10 @@ func TestFiles(t *testing.T) {
 	} {
 		f := m.file("10-x.network", "eth0", c)
 		if diff := cmp.Diff(want, [2]string{f.Path, string(f.Content)}); diff != "" || f.Absent {
-			t.Errorf("%s: absent %v\n%s", m, f.Absent, diff)
+			t.Errorf("%v: absent %v\n%s", m, f.Absent, diff)
 		}
 		if !m.file("10-x.network", "eth0", config{}).Absent {
-			t.Errorf("%s keeps a file for nothing", m)
+			t.Errorf("%v keeps a file for nothing", m)
 		}
 	}
 	if f := none.file("", "eth0", c); f != nil {

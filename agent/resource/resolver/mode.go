@@ -27,10 +27,6 @@ const (
 	openresolv
 )
 
-func (m mode) String() string {
-	return [...]string{"plain", "systemd-resolved", "around systemd-resolved", "NetworkManager", "resolvconf", "openresolv"}[m]
-}
-
 // facts are what the mode depends on.
 type facts struct {
 	// resolvedRuns says that systemd-resolved is active, managerRuns that NetworkManager is.

@@ -54,7 +54,7 @@ func TestDetect(t *testing.T) {
 			up = append(up, a.String())
 		}
 		if got != c.want || strings.Join(up, " ") != c.upstreams {
-			t.Errorf("%s: mode %s, upstreams %v; want %s, %q", c.name, got, up, c.want, c.upstreams)
+			t.Errorf("%v: mode %v, upstreams %v; want %v, %q", c.name, got, up, c.want, c.upstreams)
 		}
 	}
 }
