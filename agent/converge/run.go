@@ -99,8 +99,8 @@ type worker struct {
 	now  func(resource string)
 	// confirm applies what is guarded.
 	confirm Confirmer
-	// ahead asks for the units that checks look at. Nil has each ask for itself.
-	ahead Ahead
+	// prefetch asks for the units that checks look at. Nil has each ask for itself.
+	prefetch Prefetch
 	// began is told when the last check of a resource begins: what happened before that, the check has seen.
 	began func(i int)
 }
@@ -125,9 +125,9 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, 0, n)}
 	s := &pass{plan: p, run: run, picked: picked, moved: make([]bool, n), looked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n)}
 	s.reconsider()
-	if w.ahead != nil {
-		w.ahead(s.units()...)
-		defer w.ahead()
+	if w.prefetch != nil {
+		w.prefetch(s.units()...)
+		defer w.prefetch()
 	}
 	for i := range p.resources {
 		if ctx.Err() != nil {
@@ -177,8 +177,8 @@ func (w *worker) look(ctx context.Context, s *pass, i int) Outcome {
 func (s *pass) units() []string {
 	var all []string
 	for i, r := range s.resources {
-		if looking, ok := r.(Looking); ok && (s.picked == nil || s.picked[i]) {
-			all = append(all, looking.Units()...)
+		if reader, ok := r.(UnitReader); ok && (s.picked == nil || s.picked[i]) {
+			all = append(all, reader.Units()...)
 		}
 	}
 	return all
@@ -252,8 +252,8 @@ func (w *worker) settle(ctx context.Context, i int, r Resource, o *Outcome) {
 
 // begin is called before a change.
 func (w *worker) begin(o *Outcome) {
-	if w.ahead != nil {
-		w.ahead() // what was asked before a change says nothing after it
+	if w.prefetch != nil {
+		w.prefetch() // what was asked before a change says nothing after it
 	}
 	w.now(o.Resource)
 }

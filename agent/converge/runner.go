@@ -32,8 +32,8 @@ type Config struct {
 	Now func(resource string)
 	// Confirm applies guarded resources. Default: as all others.
 	Confirm Confirmer
-	// Ahead asks for the units that a run looks at. Default: each check asks for itself.
-	Ahead Ahead
+	// Prefetch asks for the units that a run looks at. Default: each check asks for itself.
+	Prefetch Prefetch
 	// Logger of changes and failures. Required.
 	Logger *slog.Logger
 }
@@ -317,7 +317,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		}
 		if next := r.begin(time.Now()); next != nil {
 			p := next.plan
-			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, ahead: r.config.Ahead, began: func(i int) { r.began(p, i) }}
+			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, prefetch: r.config.Prefetch, began: func(i int) { r.began(p, i) }}
 			run, looked := w.run(ctx, p, next.picked)
 			if ctx.Err() != nil {
 				return nil // cut short: its errors say nothing about the machine
@@ -401,12 +401,12 @@ func (r *Runner) conclude(p *plan, run *Run, looked []bool) Report {
 }
 
 // Check orders the resources and checks each one without changing anything; of each that differs it also asks what its change
-// would interrupt. Ahead may be nil.
-func Check(ctx context.Context, resources []Resource, ahead Ahead) (*Run, error) {
+// would interrupt. Prefetch may be nil.
+func Check(ctx context.Context, resources []Resource, prefetch Prefetch) (*Run, error) {
 	p, err := newPlan(Plan{Resources: resources})
 	if err != nil {
 		return nil, err
 	}
-	run, _ := (&worker{ahead: ahead}).run(ctx, p, nil)
+	run, _ := (&worker{prefetch: prefetch}).run(ctx, p, nil)
 	return run, ctx.Err()
 }

@@ -45,6 +45,19 @@ func (h Host) StatPlain(name string) (syscall.Stat_t, error) {
 	return st, err
 }
 
+// ReadlinkPlain returns the target of the symbolic link at a path, with the errors of OpenPlain. Any other type of file
+// is reported as fs.ErrNotExist.
+func (h Host) ReadlinkPlain(name string) (string, error) {
+	fd, err := h.OpenPlain(name, unix.O_PATH|unix.O_NOFOLLOW)
+	if err != nil {
+		return "", err
+	}
+	defer syscall.Close(fd)
+	var target [unix.PathMax]byte
+	n, err := unix.Readlinkat(fd, "", target[:])
+	return string(target[:max(n, 0)]), err
+}
+
 // ReadPlain returns the first most bytes of a file at a path, with the errors of OpenPlain. A pipe without a writer has none.
 func (h Host) ReadPlain(name string, most int64) ([]byte, error) {
 	fd, err := h.OpenPlain(name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY)

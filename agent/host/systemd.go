@@ -16,14 +16,11 @@ import (
 // (systemd-system.conf(5)), so that systemd's reason is seen before ours.
 const jobTimeout = 3 * time.Minute
 
-// oneshot is the type of services that do their work and end.
-const oneshot = "oneshot"
-
 // Systemd is the real service manager, over the system bus or, where there is none, systemd's private socket.
 // The connection is made when it is first needed and made again when it broke. Safe for several goroutines.
 type Systemd struct {
-	host  Host
-	ahead ahead
+	host     Host
+	prefetch prefetch
 
 	mu   sync.Mutex
 	conn *dbus.Conn
@@ -43,9 +40,9 @@ func (s *Systemd) Close() {
 	}
 }
 
-// connect forgets what was asked ahead: it may be about to change.
+// connect is dial for a caller that may change units, so it discards prefetched states.
 func (s *Systemd) connect(ctx context.Context) (*dbus.Conn, error) {
-	s.ahead.ask(nil)
+	s.prefetch.reset()
 	return s.dial(ctx)
 }
 
@@ -68,9 +65,9 @@ func (s *Systemd) dial(ctx context.Context) (*dbus.Conn, error) {
 	return conn, nil
 }
 
-// Ahead implements Units.
-func (s *Systemd) Ahead(names ...string) {
-	s.ahead.ask(slices.DeleteFunc(slices.Clone(names), IsTemplate))
+// Prefetch implements Units.
+func (s *Systemd) Prefetch(names ...string) {
+	s.prefetch.reset(slices.DeleteFunc(slices.Clone(names), IsTemplate)...)
 }
 
 // Unit implements Units.
@@ -78,11 +75,14 @@ func (s *Systemd) Unit(ctx context.Context, name string) (Unit, error) {
 	if IsTemplate(name) {
 		return s.template(ctx, name)
 	}
-	u, ok := s.ahead.take(name)
+	u, ok := s.prefetch.consume(name)
 	if !ok {
 		var err error
-		if u, err = askUnit(name); err != nil {
-			return s.unit(ctx, name)
+		if u, err = queryUnit(name); err != nil {
+			u, err = s.unitFromBus(ctx, name)
+		}
+		if err != nil {
+			return Unit{}, err
 		}
 	}
 	if u.Load == "not-found" {
@@ -123,8 +123,8 @@ func (s *Systemd) fileState(name, state string) string {
 	return state
 }
 
-// unit is Unit by way of the bus.
-func (s *Systemd) unit(ctx context.Context, name string) (Unit, error) {
+// unitFromBus reads a unit with the D-Bus library. It is the fallback for a unitQuery.
+func (s *Systemd) unitFromBus(ctx context.Context, name string) (Unit, error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return Unit{}, err
@@ -140,33 +140,12 @@ func (s *Systemd) unit(ctx context.Context, name string) (Unit, error) {
 	if u.Load == "not-found" {
 		return u, nil
 	}
-	file, err := conn.GetUnitPropertyContext(ctx, name, "UnitFileState")
-	if err != nil {
-		return Unit{}, fmt.Errorf("cannot get file state of unit %s: %w", name, err)
-	}
-	u.File, _ = file.Value.Value().(string)
-	u.File = s.fileState(name, u.File)
-	if !isService(name) {
-		return u, nil
-	}
-	kind, err := conn.GetServicePropertyContext(ctx, name, "Type")
-	if err != nil {
-		return Unit{}, fmt.Errorf("cannot get type of unit %s: %w", name, err)
-	}
-	remains, err := conn.GetServicePropertyContext(ctx, name, "RemainAfterExit")
-	if err != nil {
-		return Unit{}, fmt.Errorf("cannot get type of unit %s: %w", name, err)
-	}
-	u.Oneshot, u.Remains = kind.Value.Value() == oneshot, remains.Value.Value() == true
-	if u.Active != "active" {
-		return u, nil
-	}
-	pid, err := conn.GetServicePropertyContext(ctx, name, "MainPID")
-	if err != nil {
-		return Unit{}, fmt.Errorf("cannot get main process of unit %s: %w", name, err)
-	}
-	if n, ok := pid.Value.Value().(uint32); ok {
-		u.MainPID = int(n)
+	for _, p := range propertiesOf(name) {
+		got, err := conn.GetUnitTypePropertyContext(ctx, name, p.iface, p.name)
+		if err != nil {
+			return Unit{}, fmt.Errorf("cannot get %s of unit %s: %w", p.name, name, err)
+		}
+		p.set(&u, got.Value.Value())
 	}
 	return u, nil
 }

@@ -58,8 +58,8 @@ func (u *Units) Unit(_ context.Context, name string) (host.Unit, error) {
 	return host.Unit{Load: "not-found", Active: "inactive", Sub: "dead"}, nil
 }
 
-// Ahead implements host.Units: answers here take no time.
-func (u *Units) Ahead(...string) {}
+// Prefetch implements host.Units: answers here take no time.
+func (u *Units) Prefetch(...string) {}
 
 // Start implements host.Units.
 func (u *Units) Start(ctx context.Context, name string) error {

@@ -20,16 +20,16 @@ func TestUnitsAreAskedForAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls []string
 		right, wrong := watched{&thing{node: node{"a/1", nil}}}, watched{&thing{node: node{"b/1", nil}, wrong: true}}
-		ahead := func(units ...string) { calls = append(calls, strings.Join(units, " ")) }
+		prefetch := func(units ...string) { calls = append(calls, strings.Join(units, " ")) }
 		resources := []converge.Resource{right, &thing{node: node{"a/2", nil}}, wrong}
-		if _, err := converge.Check(t.Context(), resources, ahead); err != nil {
+		if _, err := converge.Check(t.Context(), resources, prefetch); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff([]string{"a/1.service b/1.service", ""}, calls); diff != "" {
 			t.Errorf("a check: %s", diff)
 		}
 		calls = nil
-		g := startWith(t, converge.Config{Ahead: ahead, Now: func(resource string) { calls = append(calls, "apply "+resource) }})
+		g := startWith(t, converge.Config{Prefetch: prefetch, Now: func(resource string) { calls = append(calls, "apply "+resource) }})
 		if err := g.Set(converge.Plan{Resources: resources}); err != nil {
 			t.Fatal(err)
 		}

@@ -1,40 +1,44 @@
 package host
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
-	"errors"
+	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/godbus/dbus/v5"
-	"golang.org/x/sys/unix"
 )
 
-// TestQuestions has another implementation of D-Bus read what is sent.
-func TestQuestions(t *testing.T) {
-	for _, name := range []string{"a", "ab", "abc", "abcd", "ssh.service", "provisionr-firewall.service"} {
-		var m message
-		m = append(m, "odd"...)
-		begin := len(m)
-		m = m.call(1, managerPath, managerKind, "ListUnitsByNames", "as", message{}.list(name))
-		second := len(m)
-		m = m.call(2, managerPath+"/unit/a", propertiesKind, "Get", "ss", message{}.text(unitKind).text(name))
-		list, err := dbus.DecodeMessage(bytes.NewReader(m[begin:second]))
+// The names have every length modulo the alignment.
+func TestLibraryDecodesOurCalls(t *testing.T) {
+	names := []string{"a.timer", "ab.timer", "abc.timer", "abcd.timer"}
+	_, calls, _ := bytes.Cut(encodeQuery(names), []byte("BEGIN\r\n"))
+	r := bytes.NewReader(calls)
+	for _, name := range names {
+		list, err := dbus.DecodeMessage(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if names, ok := list.Body[0].([]string); !ok || !slices.Equal(names, []string{name}) || list.Headers[dbus.FieldMember].Value() != "ListUnitsByNames" {
+		if got, _ := list.Body[0].([]string); !slices.Equal(got, []string{name}) || list.Headers[dbus.FieldMember].Value() != "ListUnitsByNames" {
 			t.Errorf("%s: %v", name, list)
 		}
-		get, err := dbus.DecodeMessage(bytes.NewReader(m[second:]))
+		get, err := dbus.DecodeMessage(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !slices.Equal(get.Body, []any{unitKind, name}) || get.Headers[dbus.FieldPath].Value() != dbus.ObjectPath(managerPath+"/unit/a") {
+		object := dbus.ObjectPath(managerPath + "/unit/" + strings.Replace(name, ".", "_2e", 1))
+		if !slices.Equal(get.Body, []any{"org.freedesktop.systemd1.Unit", "UnitFileState"}) || get.Headers[dbus.FieldPath].Value() != object {
 			t.Errorf("%s: %v", name, get)
 		}
 	}
+}
+
+// queryWith returns a query to which systemd has replied with the given bytes.
+func queryWith(replies []byte, names ...string) *unitQuery {
+	return &unitQuery{conn: io.NopCloser(nil), replies: bufio.NewReader(bytes.NewReader(replies)), names: names}
 }
 
 type listed struct {
@@ -79,7 +83,7 @@ func TestAnswers(t *testing.T) {
 	unit := []listed{{"ssh.service", "a shell", "loaded", "active", "running", "", "/u", 0, "", "/"}}
 	le, be := binary.LittleEndian, binary.BigEndian
 	list, file, pid := answer(dbus.TypeMethodReply, 1, le, unit), answer(dbus.TypeMethodReply, 2, le, dbus.MakeVariant("enabled")),
-		answer(dbus.TypeMethodReply, 3, be, dbus.MakeVariant(uint32(42)))
+		answer(dbus.TypeMethodReply, 3, le, dbus.MakeVariant(uint32(42)))
 	kind := answer(dbus.TypeMethodReply, 4, le, dbus.MakeVariant("oneshot"))
 	remains := answer(dbus.TypeMethodReply, 5, le, dbus.MakeVariant(true))
 	right := Unit{Load: "loaded", Active: "active", Sub: "running", File: "enabled", MainPID: 42, Oneshot: true, Remains: true}
@@ -90,29 +94,18 @@ func TestAnswers(t *testing.T) {
 		wrong bool
 	}{
 		{"in order", slices.Concat(ok, list, file, pid, kind, remains), right, false},
-		{"another order and signals", slices.Concat(ok, answer(dbus.TypeSignal, 0, le, "x", uint32(1)), kind, remains, pid, file, answer(dbus.TypeSignal, 0, be), list), right, false},
+		{"among signals", slices.Concat(ok, answer(dbus.TypeSignal, 0, le, "x", uint32(1)), list, file, answer(dbus.TypeSignal, 0, le), pid, kind, remains), right, false},
+		{"out of order", slices.Concat(ok, list, kind, pid, file, remains), Unit{}, true},
+		{"big-endian", slices.Concat(ok, answer(dbus.TypeMethodReply, 1, be, unit), file, pid, kind, remains), Unit{}, true},
 		{"refused", []byte("REJECTED EXTERNAL\r\n"), Unit{}, true},
 		{"an error", slices.Concat(ok, list, answer(dbus.TypeError, 2, le, "no"), pid), Unit{}, true},
 		{"no unit", slices.Concat(ok, answer(dbus.TypeMethodReply, 1, le, []listed{}), file, pid), Unit{}, true},
 		{"cut short", slices.Concat(ok, list, file[:len(file)-3]), Unit{}, true},
 		{"nonsense", slices.Concat(ok, bytes.Repeat([]byte{0xff}, 64)), Unit{}, true},
 	} {
-		ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := unix.Write(ends[1], tt.sent); err != nil {
-			t.Fatal(err)
-		}
-		if err := unix.Close(ends[1]); err != nil {
-			t.Fatal(err)
-		}
-		got, err := newInquiry(ends[0], []string{"ssh.service"}).unit(0)
+		got, err := queryWith(tt.sent, "ssh.service").result(0)
 		if tt.wrong != (err != nil) || !tt.wrong && got != tt.want {
 			t.Errorf("%s: %+v, %v", tt.name, got, err)
-		}
-		if err := errors.Join(unix.Close(ends[0])); err != nil {
-			t.Fatal(err)
 		}
 	}
 }
