@@ -86,7 +86,7 @@ func (g *gone) Apply(context.Context) error {
 	if err := g.remove(); err != nil {
 		return err
 	}
-	return conffile.Apply(g.host, &conffile.File{Path: notePath(g.note.Path), Absent: true})
+	return conffile.Remove(g.host, notePath(g.note.Path))
 }
 
 func (g *gone) remove() error {

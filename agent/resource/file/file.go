@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"strings"
 	"syscall"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -64,14 +65,10 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 	return names
 }
 
-// below reports whether a path is within a directory, at any depth.
+// below reports whether a path is inside a directory, at any depth. Both paths are clean.
 func below(name, dir string) bool {
-	for p := path.Dir(name); p != "/" && p != "."; p = path.Dir(p) {
-		if p == dir {
-			return true
-		}
-	}
-	return false
+	rest, ok := strings.CutPrefix(name, dir)
+	return ok && strings.HasPrefix(rest, "/")
 }
 
 type file struct {

@@ -98,7 +98,7 @@ func (f *filesystem) unitFile(uuid string) conffile.File {
 		"\nOptions=" + strings.Join(options, ",") + "\n\n[Install]\n" + install + "=local-fs.target\n")}
 }
 
-// Units implements converge.Looking.
+// Units implements converge.UnitReader.
 func (f *filesystem) Units() []string { return []string{f.unit} }
 
 // Check implements converge.Resource.

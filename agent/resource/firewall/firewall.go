@@ -84,7 +84,7 @@ func (f *firewall) Triggers() []converge.Trigger {
 	}
 }
 
-// Units implements converge.Looking.
+// Units implements converge.UnitReader.
 func (f *firewall) Units() []string { return []string{unit} }
 
 // render makes the rules anew where something went into them that is new.

@@ -45,7 +45,7 @@ func (l *left) Apply(context.Context) error {
 			return err
 		}
 	}
-	return conffile.Forget(l.host, notePath)
+	return conffile.Remove(l.host, notePath)
 }
 
 // split parts the lines that set LANG from the others.

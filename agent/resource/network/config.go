@@ -98,7 +98,7 @@ func readNote(h *host.Host) (note, error) {
 
 func writeNote(h *host.Host, n note) error {
 	if n.Link == "" {
-		return conffile.Apply(h, &conffile.File{Path: notePath, Absent: true})
+		return conffile.Remove(h, notePath)
 	}
 	content, err := json.Marshal(n)
 	if err != nil {

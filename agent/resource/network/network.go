@@ -243,7 +243,7 @@ func (n *network) Apply(context.Context) error {
 		return err
 	}
 	if s.stray() {
-		if err := conffile.Apply(n.host, &conffile.File{Path: s.before.File, Absent: true}); err != nil {
+		if err := conffile.Remove(n.host, s.before.File); err != nil {
 			return err
 		}
 	}

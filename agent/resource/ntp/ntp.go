@@ -92,7 +92,7 @@ func (c *clock) Triggers() []converge.Trigger {
 	return all
 }
 
-// Units implements converge.Looking: most have the first.
+// Units implements converge.UnitReader: most have the first.
 func (c *clock) Units() []string { return []string{debianChrony.unit} }
 
 // daemon asks which one keeps time, and how its unit is. Units that cannot change the answer are not asked for.

@@ -67,12 +67,7 @@ func since(h *host.Host, name string, booted time.Time) bool {
 
 // newestKernel returns a kernel that was installed since the boot, of the running one's flavour, and newer; else "".
 func newestKernel(h *host.Host, running string, booted time.Time) string {
-	dir, _, err := conffile.Parent(h, modulesDir+"/x", false)
-	if err != nil {
-		return ""
-	}
-	defer dir.Close()
-	d, err := dir.Open(".")
+	d, err := conffile.OpenDir(h, modulesDir)
 	if err != nil {
 		return ""
 	}

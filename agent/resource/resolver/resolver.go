@@ -63,7 +63,7 @@ func (r *resolver) Triggers() []converge.Trigger {
 	return append(all, converge.Trigger{Kind: converge.OnUnit, Name: unit})
 }
 
-// Units implements converge.Looking.
+// Units implements converge.UnitReader.
 func (r *resolver) Units() []string { return []string{unit} }
 
 // plan is what is to be done on a machine with these facts.

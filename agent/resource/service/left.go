@@ -85,7 +85,7 @@ func (l *left) find() (*leftovers, error) {
 
 // masks returns the units with masks that are ours and no longer listed.
 func (l *left) masks() ([]string, error) {
-	names, err := conffile.List(l.host, unitDir, "*.*")
+	names, err := conffile.Replaced(l.host, unitDir)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (l *left) Apply(ctx context.Context) error {
 		return err
 	}
 	for _, path := range found.dropIns {
-		err = errors.Join(err, conffile.Apply(l.host, &conffile.File{Path: path, Absent: true}))
+		err = errors.Join(err, conffile.Remove(l.host, path))
 	}
 	for _, unit := range found.instances {
 		err = errors.Join(err, l.remove(unit, systemdunit.Disable(ctx, l.host, unit)))

@@ -109,7 +109,7 @@ func (s *service) Triggers() []converge.Trigger {
 	return triggers
 }
 
-// Units implements converge.Looking.
+// Units implements converge.UnitReader.
 func (s *service) Units() []string { return []string{s.want.Name} }
 
 // Check implements converge.Resource.

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
@@ -27,7 +28,9 @@ const (
 )
 
 // refusal is how sshd begins what it says of a line (fatal and error in servconf.c).
-var refusal = regexp.MustCompile(`^` + regexp.QuoteMeta(trialPath) + `:? line 1: *(.*)$`)
+var refusal = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^` + regexp.QuoteMeta(trialPath) + `:? line 1: *(.*)$`)
+})
 
 // refused returns the settings that sshd was found to refuse.
 func refused(h *host.Host) (map[string]string, error) {
@@ -53,7 +56,7 @@ func (c *config) sift(ctx context.Context) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if at := refusal.FindStringSubmatch(said); at != nil {
+		if at := refusal().FindStringSubmatch(said); at != nil {
 			list[line] = at[1]
 		} else {
 			rest = append(rest, line)
@@ -62,7 +65,7 @@ func (c *config) sift(ctx context.Context) (map[string]string, error) {
 	if err := c.siftTogether(ctx, rest, list); err != nil {
 		return nil, err
 	}
-	if err := conffile.Apply(c.host, &conffile.File{Path: trialPath, Absent: true}); err != nil {
+	if err := conffile.Remove(c.host, trialPath); err != nil {
 		return nil, err
 	}
 	content, err := json.Marshal(list)

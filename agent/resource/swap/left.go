@@ -155,7 +155,7 @@ func (l *left) remove(ctx context.Context, unit string) error {
 	if found, err := look(l.host, path); err != nil {
 		return err
 	} else if found.swap {
-		if err := conffile.Apply(l.host, &conffile.File{Path: path, Absent: true}); err != nil {
+		if err := conffile.Remove(l.host, path); err != nil {
 			return err
 		}
 	}

@@ -109,7 +109,7 @@ func (s *swap) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnUnit, Name: s.unit}, {Kind: converge.OnFile, Name: s.file.Path}}
 }
 
-// Units implements converge.Looking.
+// Units implements converge.UnitReader.
 func (s *swap) Units() []string { return []string{s.unit} }
 
 // Check implements converge.Resource.

@@ -37,7 +37,7 @@ func readBefore(h *host.Host) (map[string]before, error) {
 
 func writeBefore(h *host.Host, noted map[string]before) error {
 	if len(noted) == 0 {
-		return conffile.Apply(h, &conffile.File{Path: beforePath, Absent: true})
+		return conffile.Remove(h, beforePath)
 	}
 	b, err := json.Marshal(noted)
 	if err != nil {

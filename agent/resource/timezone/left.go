@@ -38,7 +38,7 @@ func (l *left) Apply(context.Context) error {
 			return err
 		}
 	}
-	return conffile.Forget(l.host, notePath)
+	return conffile.Remove(l.host, notePath)
 }
 
 // Adopt notes that what the time zone was before is not known, where an agent that kept no notes has set it.

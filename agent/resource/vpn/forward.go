@@ -84,7 +84,7 @@ func unforward(h *host.Host) error {
 			}
 		}
 	}
-	return conffile.Apply(h, &conffile.File{Path: forwardedPath, Absent: true})
+	return conffile.Remove(h, forwardedPath)
 }
 
 func isOn(h *host.Host, path string) (bool, error) {

@@ -40,7 +40,7 @@ func (l *left) Apply(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := conffile.Apply(h, &conffile.File{Path: unitPath, Absent: true}); err != nil {
+		if err := conffile.Remove(h, unitPath); err != nil {
 			return err
 		}
 		if err := h.Units.DaemonReload(ctx); err != nil {
@@ -60,7 +60,7 @@ func (l *left) Apply(ctx context.Context) error {
 		paths = append(paths, keyPath)
 	}
 	for _, path := range paths {
-		if err := conffile.Apply(h, &conffile.File{Path: path, Absent: true}); err != nil {
+		if err := conffile.Remove(h, path); err != nil {
 			return err
 		}
 	}

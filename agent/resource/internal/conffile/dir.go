@@ -151,6 +151,37 @@ func elements(name string) []string {
 	return list
 }
 
+// Open opens a file for reading, and follows links as Read does. It does not block on a pipe.
+func Open(h *host.Host, name string) (*os.File, error) {
+	const flags = os.O_RDONLY | syscall.O_NONBLOCK | syscall.O_NOCTTY
+	if fd, err := h.OpenPlain(name, flags); err == nil {
+		return os.NewFile(uintptr(fd), name), nil
+	}
+	dir, base, err := Parent(h, name, false)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	return dir.OpenFile(base, flags, 0)
+}
+
+// OpenDir opens a directory, and follows links as Parent does.
+func OpenDir(h *host.Host, name string) (*os.File, error) {
+	fd, err := h.OpenPlain(name, syscall.O_RDONLY|syscall.O_DIRECTORY)
+	if err == nil {
+		return os.NewFile(uintptr(fd), name), nil
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	dir, err := openDir(h, name, false, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	return dir.Open(".")
+}
+
 // Read returns the content of the file at a path, of at most max bytes. A symbolic link in its own place is followed only
 // below the file's directory.
 func Read(h *host.Host, name string, max int64) ([]byte, error) {

@@ -173,6 +173,9 @@ func CheckAbsent(h *host.Host, name string) (string, error) {
 
 // Save returns what is at a path now, for a way back.
 func Save(h *host.Host, name string) (converge.SavedFile, error) {
+	if target, err := h.ReadlinkPlain(name); err == nil {
+		return converge.SavedFile{Path: name, Link: target}, nil
+	}
 	saved := converge.SavedFile{Path: name}
 	dir, base, info, err := lookup(h, name)
 	defer closeDir(dir)

@@ -215,6 +215,9 @@ func Apply(h *host.Host, f *File) error {
 	return Label(h, f.Path)
 }
 
+// Remove deletes a file. A missing file is not an error.
+func Remove(h *host.Host, name string) error { return Apply(h, &File{Path: name, Absent: true}) }
+
 func read(dir *os.Root, base, name string, max int64) ([]byte, error) {
 	// O_NONBLOCK: opening a pipe that took the file's place must not wait for a writer.
 	file, err := dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0)

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -115,6 +116,15 @@ func Kept(h *host.Host, name string) bool {
 	kept := keptPath(name)
 	st, err := Stat(h, kept)
 	return err == nil && !isNothing(h, kept, &st)
+}
+
+// Replaced returns the names in a directory for which KeptDir has an entry.
+func Replaced(h *host.Host, dir string) ([]string, error) {
+	names, err := List(h, KeptDir+dir, "*~")
+	for i, name := range names {
+		names[i] = strings.TrimSuffix(name, "~")
+	}
+	return names, err
 }
 
 // Ours notes that what is, or will be, at a path is ours: nothing is kept of it.

@@ -45,6 +45,3 @@ func Remembered(h *host.Host, note string) ([]converge.SavedFile, error) {
 	}
 	return saved, nil
 }
-
-// Forget removes a note.
-func Forget(h *host.Host, note string) error { return Apply(h, &File{Path: note, Absent: true}) }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"syscall"
@@ -84,18 +83,9 @@ func (s *Set) Apply(reload func() error) error {
 
 func (s *Set) interrupted() bool { return Exists(s.host, s.pending) }
 
-// Exists reports whether there is something at a path, be it a dangling link.
+// Exists reports whether a path exists. A dangling link does.
 func Exists(h *host.Host, name string) bool {
-	_, err := h.StatPlain(name)
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		return err == nil
-	}
-	dir, base, err := Parent(h, name, false)
-	if err != nil {
-		return false
-	}
-	defer dir.Close()
-	_, err = dir.Lstat(base)
+	_, err := Stat(h, name)
 	return err == nil
 }
 
@@ -107,6 +97,11 @@ func List(h *host.Host, dir, pattern string) ([]string, error) {
 // Regular is List without links, and without all else that is no regular file.
 func Regular(h *host.Host, dir, pattern string) ([]string, error) {
 	return list(h, dir, pattern, func(e fs.DirEntry) bool { return e.Type().IsRegular() })
+}
+
+// Dirs is like List, but returns directories.
+func Dirs(h *host.Host, dir, pattern string) ([]string, error) {
+	return list(h, dir, pattern, fs.DirEntry.IsDir)
 }
 
 func list(h *host.Host, dir, pattern string, counts func(fs.DirEntry) bool) ([]string, error) {
@@ -127,23 +122,14 @@ func list(h *host.Host, dir, pattern string, counts func(fs.DirEntry) bool) ([]s
 	return names, nil
 }
 
-// readDir returns what is in a directory, in any order.
-func readDir(h *host.Host, dir string) ([]fs.DirEntry, error) {
-	fd, err := h.OpenPlain(dir, syscall.O_RDONLY|syscall.O_DIRECTORY)
-	if err == nil {
-		d := os.NewFile(uintptr(fd), dir)
-		defer d.Close()
-		return d.ReadDir(-1)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	root, err := openDir(h, dir, false, nil)
+// readDir returns a directory's entries in no particular order.
+func readDir(h *host.Host, name string) ([]fs.DirEntry, error) {
+	dir, err := OpenDir(h, name)
 	if err != nil {
 		return nil, err
 	}
-	defer root.Close()
-	return fs.ReadDir(root.FS(), ".")
+	defer dir.Close()
+	return dir.ReadDir(-1)
 }
 
 // Stat looks at what is at a path, be it a link.
@@ -166,17 +152,8 @@ func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
 	return st, fmt.Errorf("cannot look at %s: no inode", name)
 }
 
-// IsLink reports whether there is a symbolic link at a path.
+// IsLink reports whether a path is a symbolic link.
 func IsLink(h *host.Host, name string) bool {
-	st, err := h.StatPlain(name)
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		return err == nil && st.Mode&syscall.S_IFMT == syscall.S_IFLNK
-	}
-	dir, base, err := Parent(h, name, false)
-	if err != nil {
-		return false
-	}
-	defer dir.Close()
-	info, err := dir.Lstat(base)
-	return err == nil && info.Mode()&fs.ModeSymlink != 0
+	st, err := Stat(h, name)
+	return err == nil && st.Mode&syscall.S_IFMT == syscall.S_IFLNK
 }

@@ -65,7 +65,7 @@ func read(h *host.Host, path string) (contents, error) {
 
 func write(h *host.Host, path string, units contents) error {
 	if len(units) == 0 {
-		return conffile.Apply(h, &conffile.File{Path: path, Absent: true})
+		return conffile.Remove(h, path)
 	}
 	content, err := json.Marshal(units)
 	if err != nil {

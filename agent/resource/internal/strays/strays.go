@@ -72,7 +72,7 @@ func (f *Files) Check(context.Context) (converge.Diff, error) {
 func (f *Files) Apply(context.Context) error {
 	stray, err := f.find()
 	for _, path := range stray {
-		err = errors.Join(err, conffile.Apply(f.host, &conffile.File{Path: path, Absent: true}))
+		err = errors.Join(err, conffile.Remove(f.host, path))
 	}
 	return err
 }
