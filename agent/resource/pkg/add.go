@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"slices"
@@ -23,10 +24,7 @@ const (
 )
 
 // add has apt fetch what is not in its cache, and gives all packages to dpkg in one go.
-func (a *apt) add(ctx context.Context, targets []target, adds []*stanza, unsynced bool) error {
-	if len(adds) == 0 {
-		return nil
-	}
+func (a *apt) add(ctx context.Context, j *journal, adds []stanza) error {
 	missing, err := a.missing(adds)
 	if err != nil {
 		return err
@@ -49,72 +47,53 @@ func (a *apt) add(ctx context.Context, targets []target, adds []*stanza, unsynce
 	}
 	args = append(args, "--install")
 	for _, s := range adds {
-		args = append(args, archivesDir+"/"+archiveName(s))
+		args = append(args, archivePath(s))
 	}
-	if err := a.run(ctx, "change packages", host.Command{Path: "dpkg", Args: args, Timeout: a.limits.transaction, Unsynced: unsynced}); err != nil {
+	if err := a.run(ctx, "change packages", host.Command{Path: "dpkg", Args: args, Timeout: a.limits.transaction, Unsynced: len(j.Before) > 0}); err != nil {
 		return err
 	}
-	return a.markAutomatic(targets, adds)
+	return a.markAutomatic(j)
 }
 
-// archiveName is how apt names a package in its cache: a colon in the version is written as URIs have it.
-func archiveName(s *stanza) string {
-	escape := strings.NewReplacer(":", "%3a", "_", "%5f").Replace
-	return s.name + "_" + escape(s.version) + "_" + s.arch + ".deb"
+// archivePath is where apt caches a package.
+func archivePath(s stanza) string {
+	version := strings.NewReplacer(":", "%3a", "_", "%5f").Replace(s.version())
+	return archivesDir + "/" + s.name() + "_" + version + "_" + s.field("Architecture") + ".deb"
 }
 
 // missing returns those, as name=version, that are not in the cache as the archive's list has them.
-func (a *apt) missing(adds []*stanza) ([]string, error) {
+func (a *apt) missing(adds []stanza) ([]string, error) {
 	var list []string
 	for _, s := range adds {
-		sum, err := a.sum(archivesDir+"/"+archiveName(s), s.size)
-		if err != nil {
+		sum, err := a.checksum(archivePath(s), sha256.New())
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		if sum == s.sha256 {
+		if sum == s.field("SHA256") {
 			continue
 		}
-		if sum != "" {
-			// apt takes a file of the right size for the right one.
-			if err := conffile.Apply(a.host, &conffile.File{Path: archivesDir + "/" + archiveName(s), Absent: true}); err != nil {
-				return nil, err
-			}
+		// apt would accept a corrupt file of the right size.
+		if err := conffile.Remove(a.host, archivePath(s)); err != nil {
+			return nil, err
 		}
-		list = append(list, s.name+"="+s.version)
+		list = append(list, s.name()+"="+s.version())
 	}
 	return list, nil
 }
 
-// sum returns the SHA-256 of a file; "" if there is none, and "size" if its size is wrong.
-func (a *apt) sum(name string, size int64) (string, error) {
-	dir, base, err := conffile.Parent(a.host, name, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	defer dir.Close()
-	file, err := dir.Open(base)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
+// checksum returns a file's hash in hex.
+func (a *apt) checksum(name string, h hash.Hash) (string, error) {
+	file, err := conffile.Open(a.host, name)
 	if err != nil {
 		return "", err
 	}
 	defer file.Close()
-	if info, err := file.Stat(); err != nil || info.Size() != size {
-		return "size", err
-	}
-	h := sha256.New()
-	if _, err := io.Copy(h, file); err != nil {
-		return "", err
-	}
-	return hex.EncodeToString(h.Sum(nil)), nil
+	_, err = io.Copy(h, file)
+	return hex.EncodeToString(h.Sum(nil)), err
 }
 
 // markAutomatic has apt know which packages came only as dependencies, as apt-get itself would (apt-mark(8)).
-func (a *apt) markAutomatic(targets []target, adds []*stanza) error {
+func (a *apt) markAutomatic(j *journal) error {
 	content, err := conffile.Read(a.host, statesPath, maxStates)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -122,13 +101,13 @@ func (a *apt) markAutomatic(targets []target, adds []*stanza) error {
 	var b strings.Builder
 	for part := range strings.SplitSeq(strings.TrimRight(string(content), "\n"), "\n\n") {
 		name, _, _ := strings.Cut(strings.TrimPrefix(part, "Package: "), "\n")
-		if part != "" && !slices.ContainsFunc(adds, func(s *stanza) bool { return s.name == name }) {
+		if part != "" && !slices.Contains(j.Packages, name) {
 			b.WriteString(part + "\n\n")
 		}
 	}
-	for _, s := range adds {
-		if !slices.ContainsFunc(targets, func(t target) bool { return t.name == s.name }) {
-			fmt.Fprintf(&b, "Package: %s\nArchitecture: %s\nAuto-Installed: 1\n\n", s.name, debianArch())
+	for _, name := range j.Packages {
+		if !slices.Contains(j.Targets, name) {
+			fmt.Fprintf(&b, "Package: %s\nArchitecture: %s\nAuto-Installed: 1\n\n", name, debianArch())
 		}
 	}
 	return conffile.Apply(a.host, &conffile.File{Path: statesPath, Content: []byte(b.String())})

@@ -110,10 +110,10 @@ func (a *apt) update(ctx context.Context) error {
 
 // change carries out one transaction, under a journal.
 func (a *apt) change(ctx context.Context, c *change) error {
-	var adds []*stanza
+	var adds []stanza
 	if len(c.remove) == 0 {
 		var err error
-		if adds, err = a.additions(ctx, c.install); err != nil {
+		if adds, err = a.resolve(ctx, c.install); err != nil {
 			return err
 		}
 	}
@@ -122,24 +122,28 @@ func (a *apt) change(ctx context.Context, c *change) error {
 			return err
 		}
 	}
-	var before []converge.SavedFile
+	j := a.newJournal(c.install, adds)
 	if len(adds) > 0 && a.mayLeaveUnsynced() {
-		before = a.saveDatabase()
+		j.Before = a.saveDatabase()
 	}
-	if err := a.openJournal(c.install, adds, before); err != nil {
+	err := a.writeJournal(j)
+	if err != nil {
 		return err
 	}
-	err := a.add(ctx, c.install, adds, len(before) > 0)
+	if len(adds) > 0 {
+		err = a.add(ctx, j, adds)
+	}
 	if len(adds) == 0 || err != nil && !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.Exhausted) {
-		// What dpkg refused apt may know how to do. It syncs, and may do more than the journal knows a way back from.
-		if len(before) > 0 {
-			if err := errors.Join(a.sync(), a.openJournal(c.install, adds, nil)); err != nil {
+		// apt-get may succeed where dpkg failed. It can change installed packages, which a rollback would not undo.
+		if len(j.Before) > 0 {
+			j.Before = nil
+			if err := errors.Join(a.sync(), a.writeJournal(j)); err != nil {
 				return err
 			}
 		}
 		err = a.install(ctx, c)
 	}
-	// Whatever became of it, what was written is made durable: a journal would only say what dpkg's own state says.
+	// The journal is closed after a failure too: once synced, dpkg's own state is reliable.
 	if err := errors.Join(err, a.closeJournal()); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (m *machine) listed(cached bool, stanzas ...string) {
 	m.write(list+debianArch()+"_Packages", b.String())
 }
 
-func TestAdditions(t *testing.T) {
+func TestResolve(t *testing.T) {
 	installedPackages := "Package: libc\nStatus: install ok installed\nVersion: 2.36\nProvides: libc-abi (= 5)\n\nPackage: old\nStatus: install ok installed\nVersion: 1\nBreaks: breaks-me (<< 2)\n"
 	for _, c := range []struct {
 		name    string
@@ -61,6 +61,8 @@ func TestAdditions(t *testing.T) {
 		{"with dependencies", []string{"a\nDepends: b | c, d", "b\nDepends: d:any", "d\n", "c\n"}, []target{{name: "a"}}, "a b d", nil},
 		{"what is there is not taken again", []string{"a\nDepends: nothing | libc"}, []target{{name: "a"}}, "a", nil},
 		{"needs a newer one", []string{"a\nDepends: libc (>= 3)", "libc\n"}, []target{{name: "a"}}, "", nil},
+		{"candidate too old", []string{"a\nDepends: b (>> 1)", "b\n"}, []target{{name: "a"}}, "", nil},
+		{"folded field", []string{"a\nDepends: libc,\n b", "b\n"}, []target{{name: "a"}}, "a b", nil},
 		{"dependency unknown", []string{"a\nDepends: b"}, []target{{name: "a"}}, "", nil},
 		{"conflict with what is there", []string{"a\nConflicts: old"}, []target{{name: "a"}}, "", nil},
 		{"what is there breaks it", []string{"breaks-me\n"}, []target{{name: "breaks-me"}}, "", nil},
@@ -90,10 +92,10 @@ func TestAdditions(t *testing.T) {
 			c.prepare(m)
 		}
 		a := m.resource().manager.(*apt)
-		adds, err := a.additions(t.Context(), c.targets)
+		adds, err := a.resolve(t.Context(), c.targets)
 		var names []string
 		for _, s := range adds {
-			names = append(names, s.name)
+			names = append(names, s.name())
 		}
 		if got := strings.Join(names, " "); err != nil || got != c.want {
 			t.Errorf("%s: got %q, want %q, %v", c.name, got, c.want, err)
@@ -318,18 +320,15 @@ func TestCompareVersions(t *testing.T) {
 func FuzzStanzas(f *testing.F) {
 	f.Add([]byte("Package: a\nVersion: 1\nDepends: b (>= 1) | c, d:any\nConffiles:\n /etc/x 0123\n\n"))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		w := newWorld()
-		err := readStanzas(bytes.NewReader(content), nil, func(s *stanza) {
-			if s.name == "" {
-				t.Error("a package without a name")
+		set := packageSet{}
+		err := scanStanzas(bytes.NewReader(content), func(name string, s stanza) {
+			if set.add(s); !set.has(name) {
+				t.Errorf("%q was not added", name)
 			}
-			w.add(s)
-			for _, group := range parseRelations(s.depends) {
-				w.satisfies(group)
-			}
-			w.clashes(s)
-			if compareVersions(s.version, s.version) != 0 {
-				t.Errorf("%q differs from itself", s.version)
+			set.unmet(s, "Depends")
+			set.conflicts(s)
+			if v := s.version(); compareVersions(v, v) != 0 {
+				t.Errorf("%q differs from itself", v)
 			}
 		})
 		if err != nil {

@@ -73,7 +73,7 @@ func (d *daemons) Apply(ctx context.Context) error {
 	}
 	var failed []error
 	for _, name := range names {
-		if err := conffile.Apply(d.host, &conffile.File{Path: deniedDir + "/" + name, Absent: true}); err != nil {
+		if err := conffile.Remove(d.host, deniedDir+"/"+name); err != nil {
 			return err
 		}
 		u, err := d.host.Units.Unit(ctx, unitName(name))

@@ -1,21 +1,16 @@
 package pkg
 
 import (
-	"bufio"
 	"bytes"
 	"crypto/md5"
-	"encoding/hex"
 	"errors"
-	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 )
 
 const (
@@ -30,39 +25,31 @@ const (
 // and those that dpkg unpacked since. A file that is missing is not counted: dpkg's status is written after the names of a
 // package's files are, and the machine may be told to leave some out (path-exclude, dpkg(1)).
 func (a *apt) damaged(j *journal) ([]string, error) {
-	dir, _, err := conffile.Parent(a.host, infoDir+"/x", false)
+	lists, err := conffile.List(a.host, infoDir, "*.list")
 	if err != nil {
 		return nil, err
 	}
-	defer dir.Close()
-	entries, err := fs.ReadDir(dir.FS(), ".")
-	if err != nil {
-		return nil, err
-	}
-	status, err := a.readStatus()
-	if err != nil {
+	conffiles := make(map[string]string)
+	if err := scanFile(a.host, statusPath, func(name string, s stanza) { conffiles[name] += s.field("Conffiles") + "\n" }); err != nil {
 		return nil, err
 	}
 	var names []string
-	for _, e := range entries {
-		file, isList := strings.CutSuffix(e.Name(), ".list")
-		if !isList {
-			continue
-		}
+	for _, list := range lists {
+		file := strings.TrimSuffix(list, ".list")
 		name, _, _ := strings.Cut(file, ":")
-		info, err := e.Info()
-		if err != nil || !slices.Contains(j.Packages, name) && packager.ChangeTime(info).Before(j.Began.Add(-clockDoubt)) {
+		st, err := conffile.Stat(a.host, infoDir+"/"+list)
+		if err != nil || !slices.Contains(j.Packages, name) && time.Unix(st.Ctim.Unix()).Before(j.Began.Add(-clockDoubt)) {
 			continue
 		}
 		bad, err := a.differs(infoDir + "/" + file + ".md5sums")
 		if err != nil {
 			return nil, err
 		}
-		emptied, err := a.emptied(status, name)
+		emptied, err := a.removeEmptied(conffiles[name])
 		if err != nil {
 			return nil, err
 		}
-		if (bad || emptied) && !slices.Contains(names, name) {
+		if bad || emptied {
 			names = append(names, name)
 		}
 	}
@@ -86,69 +73,39 @@ func (a *apt) differs(list string) (bool, error) {
 		if !ok || len(sum) != 2*md5.Size {
 			return true, nil
 		}
-		same, err := a.sameSum("/"+name, sum)
-		if err != nil || !same {
-			return !same, err
+		st, err := conffile.Stat(a.host, "/"+name)
+		if errors.Is(err, fs.ErrNotExist) || err == nil && st.Mode&syscall.S_IFMT != syscall.S_IFREG {
+			continue
+		}
+		if actual, err := a.checksum("/"+name, md5.New()); err != nil || actual != sum {
+			return true, err
 		}
 	}
 	return false, nil
 }
 
-func (a *apt) sameSum(name, sum string) (bool, error) {
-	dir, base, err := conffile.Parent(a.host, name, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	defer dir.Close()
-	info, err := dir.Lstat(base)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	file, err := dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return false, err
-	}
-	defer file.Close()
-	h := md5.New()
-	if _, err := io.Copy(h, bufio.NewReaderSize(file, 128<<10)); err != nil {
-		return false, err
-	}
-	return hex.EncodeToString(h.Sum(nil)) == sum, nil
-}
-
-// emptied removes configuration files that lost their content, and reports whether there were any: dpkg brings them back
+// removeEmptied removes configuration files that lost their content, and reports whether there were any: dpkg brings them back
 // where they are missing (--force-confmiss), and keeps them where they merely differ.
-func (a *apt) emptied(status []*stanza, name string) (bool, error) {
+func (a *apt) removeEmptied(conffiles string) (bool, error) {
 	found := false
-	for _, s := range status {
-		if s.name != name {
+	for line := range strings.Lines(conffiles) {
+		path, sum, ok := strings.Cut(strings.TrimSpace(line), " ")
+		if !ok || sum == emptyMD5 || !strings.HasPrefix(path, "/") {
 			continue
 		}
-		for line := range strings.Lines(s.conffiles) {
-			path, sum, ok := strings.Cut(strings.TrimSpace(line), " ")
-			if !ok || sum == emptyMD5 || !strings.HasPrefix(path, "/") {
-				continue
-			}
-			content, err := conffile.Read(a.host, path, 1<<20)
-			if errors.Is(err, fs.ErrNotExist) {
-				continue
-			}
-			if err != nil {
-				return false, err
-			}
-			if len(bytes.Trim(content, "\x00")) > 0 {
-				continue
-			}
-			found = true
-			if err := conffile.Apply(a.host, &conffile.File{Path: path, Absent: true}); err != nil {
-				return false, err
-			}
+		content, err := conffile.Read(a.host, path, 1<<20)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return false, err
+		}
+		if len(bytes.Trim(content, "\x00")) > 0 {
+			continue
+		}
+		found = true
+		if err := conffile.Remove(a.host, path); err != nil {
+			return false, err
 		}
 	}
 	return found, nil

@@ -35,8 +35,8 @@ func (d *dnf) matches(want, have string) bool {
 		return false
 	}
 	if !strings.Contains(want, ":") && !strings.Contains(have, ":") || strings.Contains(want, ":") && strings.Contains(have, ":") {
-		version, _, _ := cutLast(have, "-")
-		return want == have || want == version
+		release := strings.LastIndex(have, "-")
+		return want == have || release >= 0 && want == have[:release]
 	}
 	return strings.HasPrefix(want, "0:") && d.matches(want[2:], have)
 }

@@ -30,7 +30,7 @@ func (a *apt) putOffIndex() (func(context.Context) error, error) {
 		return nil, err
 	}
 	before := a.statusTime()
-	if err := conffile.Apply(a.host, &conffile.File{Path: manDBFlag, Absent: true}); err != nil {
+	if err := conffile.Remove(a.host, manDBFlag); err != nil {
 		return nil, err
 	}
 	return func(ctx context.Context) error {
@@ -44,7 +44,7 @@ func (a *apt) putOffIndex() (func(context.Context) error, error) {
 				"-p", "CPUSchedulingPolicy=idle", "-p", "IOSchedulingClass=idle", "/usr/bin/mandb", "-pq",
 			}, Timeout: 20 * time.Second})
 		}
-		return conffile.Apply(a.host, &conffile.File{Path: manDBSaved, Absent: true})
+		return conffile.Remove(a.host, manDBSaved)
 	}, nil
 }
 

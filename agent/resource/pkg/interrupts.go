@@ -89,7 +89,7 @@ func (c *change) additions() *change {
 
 // others asks apt-get what it would change of what is installed for packages that are new.
 func (a *apt) others(ctx context.Context, c *change) ([]string, error) {
-	if adds, err := a.additions(ctx, c.install); err != nil || len(adds) > 0 {
+	if adds, err := a.resolve(ctx, c.install); err != nil || len(adds) > 0 {
 		return nil, err
 	}
 	r, err := a.host.Commands.Run(ctx, host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update})

@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -48,17 +46,21 @@ func bootID(h *host.Host) string {
 	return strings.TrimSpace(string(id))
 }
 
-func (a *apt) openJournal(targets []target, adds []*stanza, before []converge.SavedFile) error {
-	j := journal{Boot: bootID(a.host), Began: time.Now(), Before: before}
+func (a *apt) newJournal(targets []target, adds []stanza) *journal {
+	j := &journal{Boot: bootID(a.host), Began: time.Now()}
 	for _, t := range targets {
 		j.Targets = append(j.Targets, t.name)
 	}
 	j.Packages = slices.Clone(j.Targets)
 	for _, s := range adds {
-		j.Packages = append(j.Packages, s.name)
+		j.Packages = append(j.Packages, s.name())
 	}
 	slices.Sort(j.Packages)
 	j.Packages = slices.Compact(j.Packages)
+	return j
+}
+
+func (a *apt) writeJournal(j *journal) error {
 	content, err := json.Marshal(j)
 	if err != nil {
 		return err
@@ -71,44 +73,29 @@ func (a *apt) closeJournal() error {
 	if err := a.sync(); err != nil {
 		return err
 	}
-	return conffile.Apply(a.host, &conffile.File{Path: journalPath, Absent: true})
+	return conffile.Remove(a.host, journalPath)
 }
 
 // sync writes out every file system that packages and their scripts write to, each once.
 func (a *apt) sync() error {
 	var done []uint64
 	for _, name := range []string{"/var", "/var/lib", "/var/cache", "/var/log", "/usr", "/usr/local", "/etc", "/boot", "/boot/efi", "/opt", "/srv", "/home", "/root", "/"} {
-		dir, _, err := conffile.Parent(a.host, name+"/x", false)
+		dir, err := conffile.OpenDir(a.host, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		err = syncOnce(dir, &done)
+		var st unix.Stat_t
+		if err = unix.Fstat(int(dir.Fd()), &st); err == nil && !slices.Contains(done, st.Dev) {
+			done, err = append(done, st.Dev), unix.Syncfs(int(dir.Fd()))
+		}
 		if err := errors.Join(err, dir.Close()); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func syncOnce(dir *os.Root, done *[]uint64) error {
-	f, err := dir.Open(".")
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || slices.Contains(*done, st.Dev) {
-		return nil
-	}
-	*done = append(*done, st.Dev)
-	return unix.Syncfs(int(f.Fd()))
 }
 
 // repair ends what an interrupted transaction left undone. After a power cut it also looks at what was unpacked, and all
@@ -120,11 +107,10 @@ func (a *apt) repair(ctx context.Context) error {
 	}
 	cut := j != nil && (j.Boot == "" || j.Boot != bootID(a.host))
 	unsynced := cut && len(j.Before) > 0
-	configure := func() error { return a.configure(ctx) }
 	if unsynced {
-		err = a.settle(j, configure)
+		err = a.recoverDatabase(ctx, j)
 	} else {
-		err = configure()
+		err = a.configure(ctx)
 	}
 	if err != nil {
 		return err
@@ -134,7 +120,10 @@ func (a *apt) repair(ctx context.Context) error {
 		return err
 	}
 	if unsynced {
-		if err := a.addAgain(ctx, j, again); err != nil {
+		if err := a.reinstall(ctx, append(again, j.Packages...)); err != nil {
+			return err
+		}
+		if err := a.markAutomatic(j); err != nil {
 			return err
 		}
 		again = nil
@@ -150,22 +139,6 @@ func (a *apt) repair(ctx context.Context) error {
 		return err
 	}
 	return a.closeJournal()
-}
-
-// addAgain installs the packages of a journal, and tells apt which of them came as dependencies.
-func (a *apt) addAgain(ctx context.Context, j *journal, unfinished []string) error {
-	if err := a.reinstall(ctx, append(unfinished, j.Packages...)); err != nil {
-		return err
-	}
-	var targets []target
-	for _, name := range j.Targets {
-		targets = append(targets, target{name: name})
-	}
-	var adds []*stanza
-	for _, name := range j.Packages {
-		adds = append(adds, &stanza{name: name})
-	}
-	return a.markAutomatic(targets, adds)
 }
 
 func (a *apt) readJournal() (*journal, error) {
@@ -236,7 +209,7 @@ func (a *apt) reinstall(ctx context.Context, names []string) error {
 			return err
 		}
 		for _, f := range files {
-			if err := conffile.Apply(a.host, &conffile.File{Path: archivesDir + "/" + f, Absent: true}); err != nil {
+			if err := conffile.Remove(a.host, archivesDir+"/"+f); err != nil {
 				return err
 			}
 		}
@@ -246,12 +219,12 @@ func (a *apt) reinstall(ctx context.Context, names []string) error {
 
 // heldVersions returns the names as apt-get is to be asked for them: those of held packages with their versions.
 func (a *apt) heldVersions(names []string) ([]string, error) {
-	status, err := a.readStatus()
 	exact := slices.Clone(names)
-	for _, s := range status {
-		if at := slices.Index(names, s.name); at >= 0 && strings.HasPrefix(s.status, "hold ") && s.version != "" {
-			exact[at] = s.name + "=" + s.version
+	err := scanFile(a.host, statusPath, func(name string, s stanza) {
+		selection, _ := s.status()
+		if i := slices.Index(names, name); i >= 0 && selection == "hold" && s.version() != "" {
+			exact[i] = name + "=" + s.version()
 		}
-	}
+	})
 	return exact, err
 }

@@ -167,7 +167,7 @@ func TestFirstConverge(t *testing.T) {
 	if testing.Short() {
 		rounds = 1
 	}
-	var ours, theirs, ratios []float64
+	var ours, theirs, ratios, tuned []float64
 	for range rounds {
 		bare := freshOnDisk(t)
 		began := time.Now()
@@ -176,6 +176,9 @@ func TestFirstConverge(t *testing.T) {
 		own := freshOnDisk(t)
 		b := apply(t, own, tenPackages()).Seconds()
 		ours, theirs, ratios = append(ours, b), append(theirs, a), append(ratios, b/a)
+		if !testing.Short() {
+			tuned = append(tuned, tunedApt(t).Seconds()/a)
+		}
 		for _, command := range [][]string{{"dpkg-query", "-W", "-f", "${Package} ${Version} ${Status}\n"}, {"apt-mark", "showauto"}, {"dpkg", "-V"}, {"apt-get", "check"}} {
 			want := run(t, "chroot", append([]string{bare.Root}, command...)...)
 			got := run(t, "chroot", append([]string{own.Root}, command...)...)
@@ -184,7 +187,7 @@ func TestFirstConverge(t *testing.T) {
 			}
 		}
 	}
-	for _, list := range [][]float64{ours, theirs, ratios} {
+	for _, list := range [][]float64{ours, theirs, ratios, tuned} {
 		slices.Sort(list)
 	}
 	verdict, middle := "ok", rounds/2
@@ -193,6 +196,21 @@ func TestFirstConverge(t *testing.T) {
 	}
 	fmt.Printf("RESULT first_converge_apt %.2f s goal none ok\nRESULT first_converge_ours %.2f s goal none ok\n", theirs[middle], ours[middle])
 	fmt.Printf("RESULT first_converge_ratio %.3f x goal 0.45 %s\n", ratios[middle], verdict)
+	if len(tuned) > 0 {
+		fmt.Printf("RESULT first_converge_tuned_apt_ratio %.3f x goal none ok\n", tuned[middle])
+	}
+}
+
+// tunedApt times apt-get with every saving that needs no resolver or rollback of ours: no syncs of unpacked files, no
+// hooks, no terminal and no man-db index.
+func tunedApt(t *testing.T) time.Duration {
+	h := freshOnDisk(t)
+	put(t, h, "/etc/apt/apt.conf.d/99tuned", []byte("#clear DPkg::Pre-Install-Pkgs;\nDPkg::Use-Pty 0;\nDPkg::Options { \"--force-unsafe-io\"; };\n"))
+	run(t, "rm", h.Root+manDBFlag)
+	began := time.Now()
+	run(t, "chroot", append([]string{h.Root, "apt-get", "-qq", "--no-install-recommends", "install"}, ten...)...)
+	run(t, "sync", "-f", h.Root)
+	return time.Since(began)
 }
 
 // TestPowerCut shows that what a power cut took from unpacked files is brought back: files emptied, filled with zeros, a

@@ -18,17 +18,9 @@ func (a *apt) offers(ctx context.Context, repository *agentv1.Repository, names 
 	if err := a.freshen(ctx); err != nil {
 		return nil, err
 	}
-	wanted, found := make(map[string]bool), make(map[string][]string)
-	for _, name := range names {
-		wanted[name] = true
-	}
-	read := 0
+	found, read := make(map[string][]string), 0
 	for _, list := range listNames(repository) {
-		err := a.readList(list, wanted, func(s *stanza) {
-			if s.arch == "all" || s.arch == debianArch() {
-				found[s.name] = append(found[s.name], s.version)
-			}
-		})
+		err := a.scanList(list, names, func(name string, s stanza) { found[name] = append(found[name], s.version()) })
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // of several URIs, or an architecture's alone
 		}

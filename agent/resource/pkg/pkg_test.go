@@ -62,8 +62,8 @@ func TestDiff(t *testing.T) {
 	} {
 		p := newPackages(&desired.State{Pool: &agentv1.PoolComponent{}}, &host.Host{}, defaultLimits)
 		p.want = []*agentv1.Package{c.want}
-		in, err := parse(strings.NewReader(c.status))
-		if err != nil {
+		in := newInstalled()
+		if err := scanStanzas(strings.NewReader(c.status), in.add); err != nil {
 			t.Fatal(err)
 		}
 		if c.interrupted {
@@ -89,8 +89,8 @@ func TestDiff(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(statusFile))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		in, err := parse(bytes.NewReader(content))
-		if err != nil {
+		in := newInstalled()
+		if err := scanStanzas(bytes.NewReader(content), in.add); err != nil {
 			t.Fatal(err)
 		}
 		for name := range in.versions {

@@ -116,7 +116,7 @@ func allowServices(h *host.Host) error {
 			return forget(dir) // two names of one file are left as they are by a rename
 		})
 	case mine:
-		err = conffile.Apply(h, &conffile.File{Path: policyPath, Absent: true})
+		err = conffile.Remove(h, policyPath)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot let services start again: %w", err)

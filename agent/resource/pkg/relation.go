@@ -5,115 +5,79 @@ import (
 	"strings"
 )
 
-// relation is one package that a field names, with a bound on its version (deb-control(5)).
+// relation is a package name with an optional version constraint, such as "libc6 (>= 2.36)" (deb-control(5)).
 type relation struct {
 	name, operator, version string
 }
 
-// parseRelations returns the groups of alternatives of a field.
-func parseRelations(field string) [][]relation {
+// relations parses fields such as Depends into groups of alternatives.
+func (s stanza) relations(fields ...string) [][]relation {
 	var groups [][]relation
-	for group := range strings.SplitSeq(field, ",") {
-		var alternatives []relation
-		for one := range strings.SplitSeq(group, "|") {
-			if r := parseRelation(strings.TrimSpace(one)); r.name != "" {
-				alternatives = append(alternatives, r)
+	for _, field := range fields {
+		for group := range strings.SplitSeq(s.field(field), ",") {
+			var alternatives []relation
+			for one := range strings.SplitSeq(group, "|") {
+				name, constraint, _ := strings.Cut(one, "(")
+				name, _, _ = strings.Cut(strings.TrimSpace(name), ":")
+				constraint, _, _ = strings.Cut(strings.TrimSpace(constraint), ")")
+				version := strings.TrimLeft(constraint, "<>=")
+				if name != "" {
+					alternatives = append(alternatives, relation{name, strings.TrimSuffix(constraint, version), strings.TrimSpace(version)})
+				}
 			}
-		}
-		if len(alternatives) > 0 {
-			groups = append(groups, alternatives)
+			if len(alternatives) > 0 {
+				groups = append(groups, alternatives)
+			}
 		}
 	}
 	return groups
 }
 
-func parseRelation(s string) relation {
-	name, bound, _ := strings.Cut(s, "(")
-	name, _, _ = strings.Cut(strings.TrimSpace(name), ":")
-	bound, _, _ = strings.Cut(bound, ")")
-	bound = strings.TrimSpace(bound)
-	i := 0
-	for i < len(bound) && strings.IndexByte("<>=", bound[i]) >= 0 {
-		i++
-	}
-	return relation{strings.TrimSpace(name), bound[:i], strings.TrimSpace(bound[i:])}
-}
-
-// allows reports whether a version is within the bound.
+// allows reports whether a version meets the constraint. A virtual package without a version meets none.
 func (r relation) allows(version string) bool {
-	c := compareVersions(version, r.version)
-	switch r.operator {
-	case "":
-		return true
-	case "=":
-		return c == 0
-	case ">=", ">":
-		return c >= 0
-	case "<=", "<":
-		return c <= 0
-	case ">>":
-		return c > 0
-	case "<<":
-		return c < 0
+	if r.operator == "" || version == "" {
+		return r.operator == ""
 	}
-	return false
+	switch c := compareVersions(version, r.version); {
+	case c < 0:
+		return r.operator[0] == '<'
+	case c > 0:
+		return r.operator[0] == '>'
+	}
+	return r.operator != "<<" && r.operator != ">>"
 }
 
-// world is a set of packages by name, with what they provide.
-type world struct {
-	packages map[string]*stanza
-	// providers of virtual packages.
-	providers map[string][]provider
-}
+// packageSet maps real and virtual package names to the packages that provide them. A package provides its own name.
+type packageSet map[string][]provider
 
-type provider struct {
-	by      *stanza
-	version string
-}
+type provider struct{ name, version string }
 
-func newWorld() *world {
-	return &world{make(map[string]*stanza), make(map[string][]provider)}
-}
-
-func (w *world) add(s *stanza) {
-	w.packages[s.name] = s
-	for _, group := range parseRelations(s.provides) {
-		for _, r := range group {
-			w.providers[r.name] = append(w.providers[r.name], provider{s, r.version})
-		}
+func (set packageSet) add(s stanza) {
+	name := s.name()
+	set[name] = append(set[name], provider{name, s.version()})
+	for _, r := range slices.Concat(s.relations("Provides")...) {
+		set[r.name] = append(set[r.name], provider{name, r.version})
 	}
 }
 
-// satisfies reports whether one of the alternatives is there.
-func (w *world) satisfies(alternatives []relation) bool {
-	return slices.ContainsFunc(alternatives, func(r relation) bool { return len(w.matching(r)) > 0 })
+// has reports whether the set contains a real package of that name.
+func (set packageSet) has(name string) bool {
+	return slices.ContainsFunc(set[name], func(p provider) bool { return p.name == name })
 }
 
-// matching returns the packages that a relation means. A provided name has a version only where it says so
-// (deb-control(5)).
-func (w *world) matching(r relation) []*stanza {
-	var list []*stanza
-	if s := w.packages[r.name]; s != nil && r.allows(s.version) {
-		list = append(list, s)
-	}
-	for _, p := range w.providers[r.name] {
-		if r.operator == "" || p.version != "" && r.allows(p.version) {
-			list = append(list, p.by)
-		}
-	}
-	return list
+// matches reports whether a package other than except matches one of the relations.
+func (set packageSet) matches(relations []relation, except string) bool {
+	return slices.ContainsFunc(relations, func(r relation) bool {
+		return slices.ContainsFunc(set[r.name], func(p provider) bool { return p.name != except && r.allows(p.version) })
+	})
 }
 
-// clashes reports whether a package's Conflicts or Breaks mean another one of the world.
-func (w *world) clashes(s *stanza) bool {
-	for _, field := range []string{s.conflicts, s.breaks} {
-		for _, group := range parseRelations(field) {
-			for _, r := range group {
-				if slices.ContainsFunc(w.matching(r), func(other *stanza) bool { return other.name != s.name }) {
-					return true
-				}
-			}
-		}
-	}
-	return false
+// unmet returns the groups in a dependency field that the set does not satisfy.
+func (set packageSet) unmet(s stanza, field string) [][]relation {
+	return slices.DeleteFunc(s.relations(field), func(group []relation) bool { return set.matches(group, "") })
+}
+
+// conflicts reports whether a package conflicts with or breaks another one in the set.
+func (set packageSet) conflicts(s stanza) bool {
+	return set.matches(slices.Concat(s.relations("Conflicts", "Breaks")...), s.name())
 }

@@ -6,160 +6,88 @@ import (
 	"io/fs"
 	"maps"
 	"path"
-	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// maxRounds bounds how deep dependencies may go; each costs a pass over the lists.
-const maxRounds = 12
+// maxDepth bounds the depth of dependencies. Each level costs one pass over the lists.
+const maxDepth = 12
 
-// additions returns the packages that install the targets with all that they depend on, where that is a plain addition:
-// every package is new, each dependency is met by what is there or else by its first alternative, nothing conflicts, no
-// Pre-Depends is met by a package of the set, and the machine has one architecture and no preferences. It returns none
-// otherwise: apt-get decides then.
-func (a *apt) additions(ctx context.Context, targets []target) ([]*stanza, error) {
-	if len(targets) == 0 {
-		return nil, nil
-	}
+// resolve returns the targets and their missing dependencies, provided that installing them involves no decision: every
+// package is new, each dependency is met by an installed package or its first alternative, each Pre-Depends is already
+// installed, and nothing conflicts. Otherwise it returns nothing, and the transaction is left to apt-get.
+func (a *apt) resolve(ctx context.Context, targets []target) ([]stanza, error) {
 	lists, err := a.plainLists()
 	if err != nil || len(lists) == 0 {
 		return nil, err
 	}
-	all, err := a.readStatus()
+	if in, err := a.status.read(); err != nil || len(in.broken) > 0 {
+		return nil, err
+	}
+	var present, chosen []stanza
+	before, after := packageSet{}, packageSet{}
+	err = scanFile(a.host, statusPath, func(_ string, s stanza) {
+		if _, state := s.status(); state == "installed" {
+			present = append(present, slices.Clone(s))
+			before.add(s)
+			after.add(s)
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
-	r := &resolution{there: newWorld(), all: newWorld(), present: make(map[string]bool)}
-	for _, s := range all {
-		switch {
-		case strings.HasSuffix(s.status, " installed"):
-			r.there.add(s)
-			r.all.add(s)
-			r.present[s.name] = true
-		case !strings.HasSuffix(s.status, " not-installed") && !strings.HasSuffix(s.status, " config-files"):
-			return nil, nil // dpkg is in the midst of something
-		}
-	}
-	pending := make(map[string]string)
+	pending := make(map[string]string) // name to exact version, or ""
 	for _, t := range targets {
 		pending[t.name] = t.version
 	}
-	for range maxRounds {
-		if len(pending) == 0 {
-			return r.checked(), nil
-		}
-		if err := ctx.Err(); err != nil {
-			return nil, err
+	for depth := 0; len(pending) > 0; depth++ {
+		if depth == maxDepth || ctx.Err() != nil {
+			return nil, ctx.Err()
 		}
 		found, err := a.candidates(lists, pending)
 		if err != nil {
 			return nil, err
 		}
-		if pending = r.choose(pending, found); pending == nil {
-			return nil, nil
-		}
-	}
-	return nil, nil
-}
-
-// resolution is a set in the making.
-type resolution struct {
-	// there is what is installed, all is that with what is chosen.
-	there, all *world
-	present    map[string]bool
-	chosen     []*stanza
-}
-
-// choose takes in candidates, and returns the packages that they need; nil says that it is no plain addition.
-func (r *resolution) choose(pending map[string]string, found map[string]*stanza) map[string]string {
-	names := slices.Sorted(maps.Keys(pending))
-	for _, name := range names {
-		s := found[name]
-		if s == nil || r.present[name] || s.sha256 == "" || s.size == 0 {
-			return nil
-		}
-		r.chosen = append(r.chosen, s)
-		r.all.add(s)
-	}
-	next := make(map[string]string)
-	for _, name := range names {
-		s := found[name]
-		for _, group := range slices.Concat(parseRelations(s.depends), parseRelations(s.preDepends)) {
-			if r.all.satisfies(group) {
-				continue
+		for _, s := range found {
+			if s.field("SHA256") == "" || after.has(s.name()) || len(before.unmet(s, "Pre-Depends")) > 0 {
+				return nil, nil
 			}
-			if r.all.packages[group[0].name] != nil {
-				return nil // it is there in another version
-			}
-			next[group[0].name] = ""
+			after.add(s)
 		}
-	}
-	return next
-}
-
-// checked returns the set if it holds together.
-func (r *resolution) checked() []*stanza {
-	for _, s := range r.chosen {
-		for _, group := range parseRelations(s.depends) {
-			if !r.all.satisfies(group) {
-				return nil
+		chosen = append(chosen, found...)
+		clear(pending)
+		// All are checked again: a dependency that its candidate did not meet stays pending, and is rejected above.
+		for _, s := range chosen {
+			for _, alternatives := range after.unmet(s, "Depends") {
+				pending[alternatives[0].name] = ""
 			}
 		}
-		for _, group := range parseRelations(s.preDepends) {
-			if !r.there.satisfies(group) {
-				return nil
-			}
-		}
-		if r.all.clashes(s) {
-			return nil
-		}
 	}
-	// What is installed was consistent before: only what is new can disturb it.
-	added := newWorld()
-	for _, s := range r.chosen {
-		added.add(s)
+	if slices.ContainsFunc(slices.Concat(chosen, present), after.conflicts) {
+		return nil, nil
 	}
-	for _, s := range r.there.packages {
-		if added.clashes(s) {
-			return nil
-		}
-	}
-	return r.chosen
+	return chosen, nil
 }
 
-// candidates returns the newest version of each package, or the one asked for.
-func (a *apt) candidates(lists []string, pending map[string]string) (map[string]*stanza, error) {
-	wanted := make(map[string]bool)
-	for name := range pending {
-		wanted[name] = true
-	}
-	found := make(map[string]*stanza)
+// candidates returns the requested or else the newest version of each package, sorted by name. The stanza of a package
+// that no list offers is empty.
+func (a *apt) candidates(lists []string, versions map[string]string) ([]stanza, error) {
+	names := slices.Sorted(maps.Keys(versions))
+	best := make([]stanza, len(names))
 	for _, list := range lists {
-		err := a.readList(list, wanted, func(s *stanza) {
-			best := found[s.name]
-			if version := pending[s.name]; version != "" && s.version != version || s.arch != "all" && s.arch != debianArch() {
-				return
-			}
-			if best == nil || compareVersions(s.version, best.version) > 0 {
-				found[s.name] = s
+		err := a.scanList(list, names, func(name string, s stanza) {
+			i, acceptable := slices.Index(names, name), versions[name] == "" || versions[name] == s.version()
+			if acceptable && (best[i] == nil || compareVersions(s.version(), best[i].version()) > 0) {
+				best[i] = s
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	return found, nil
-}
-
-// debianArch is Debian's name for the architecture that the agent was built for.
-func debianArch() string {
-	if arch, ok := map[string]string{"386": "i386", "arm": "armhf", "ppc64le": "ppc64el"}[runtime.GOARCH]; ok {
-		return arch
-	}
-	return runtime.GOARCH
+	return best, nil
 }
 
 // plainLists returns the lists of signed archives where nothing but versions decides between them; else none.
@@ -180,14 +108,13 @@ func (a *apt) plainLists() ([]string, error) {
 	}
 	var lists []string
 	for _, name := range names {
-		base, kind, ok := cutLast(name, "_Packages")
-		if !ok {
+		if !strings.Contains(name, "_Packages") {
 			continue
 		}
-		if kind != "" {
+		if !strings.HasSuffix(name, "_Packages") {
 			return nil, nil // compressed
 		}
-		signed, plain, err := a.release(names, base)
+		signed, plain, err := a.release(names, name)
 		if err != nil {
 			return nil, err
 		}
@@ -198,14 +125,6 @@ func (a *apt) plainLists() ([]string, error) {
 		}
 	}
 	return lists, nil
-}
-
-func cutLast(s, sep string) (before, after string, ok bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
-		return s, "", false
-	}
-	return s[:i], s[i+len(sep):], true
 }
 
 // release finds the Release file that a list belongs to: the longest whose name begins the list's. It says whether that is

@@ -92,7 +92,7 @@ func (d *dnf) ask(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return content, conffile.Apply(d.host, &conffile.File{Path: raw, Absent: true})
+	return content, conffile.Remove(d.host, raw)
 }
 
 // key identifies a state of the database; it is empty where there is none.

@@ -3,147 +3,100 @@ package pkg
 import (
 	"bufio"
 	"bytes"
-	"fmt"
+	"cmp"
 	"io"
-	"strconv"
+	"runtime"
+	"slices"
+	"strings"
 
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// maxLine bounds a line of the archives' lists: longer ones, as of packages with thousands of Provides, are cut short.
-const maxLine = 1 << 20
+// maxStanza bounds one stanza. The largest in Debian, with thousands of Provides, are far smaller.
+const maxStanza = 16 << 20
 
-// stanza is a package in a list of an archive, or in dpkg's status.
-type stanza struct {
-	name, version, arch, multiArch, status string
-	depends, preDepends                    string
-	conflicts, breaks, provides, conffiles string
-	filename, sha256                       string
-	size                                   int64
-}
+// stanza is one package's entry in an archive's list or in dpkg's status file (deb822(5)).
+type stanza []byte
 
-// readStanzas calls f for each stanza of a list whose package is wanted. A nil wanted means all.
-func readStanzas(r io.Reader, wanted map[string]bool, f func(*stanza)) error {
-	in := bufio.NewReaderSize(r, maxLine)
-	var s *stanza
-	skip, last := false, ""
-	end := func() {
-		if s != nil && s.name != "" {
-			f(s)
+// field returns a field's value, including continuation lines, or "" if the stanza lacks it.
+func (s stanza) field(name string) string {
+	key := []byte(name + ":")
+	for at := 0; ; {
+		i := bytes.Index(s[at:], key)
+		if i < 0 {
+			return ""
 		}
-		s, skip, last = nil, false, ""
-	}
-	for {
-		line, err := in.ReadSlice('\n')
-		if err == bufio.ErrBufferFull {
-			// The rest of an overlong line begins with no key that counts.
-			err = nil
+		startsLine := at+i == 0 || s[at+i-1] == '\n'
+		if at += i + len(key); !startsLine {
+			continue
 		}
-		if line = bytes.TrimRight(line, "\r\n"); len(line) == 0 {
-			end()
-		} else if !skip {
-			if s == nil {
-				s = &stanza{}
+		end := at
+		for line := range bytes.Lines(s[at:]) {
+			if end > at && line[0] != ' ' && line[0] != '\t' {
+				break
 			}
-			last = s.set(line, last)
-			skip = s.name != "" && wanted != nil && !wanted[s.name]
-			if skip {
-				s = nil
-				skipStanza(in)
-			}
+			end += len(line)
 		}
-		if err == io.EOF {
-			end()
-			return nil
-		}
-		if err != nil {
-			return err
-		}
+		return string(bytes.TrimSpace(s[at:end]))
 	}
 }
 
-// skipStanza goes to before the empty line that ends a stanza, or stays where the buffer does not reach that far: most of a
-// list is of no interest.
-func skipStanza(in *bufio.Reader) {
-	ahead, _ := in.Peek(in.Buffered())
-	if i := bytes.Index(ahead, []byte("\n\n")); i >= 0 && ahead[0] != '\n' {
-		_, _ = in.Discard(i + 1)
-	}
+func (s stanza) name() string    { return s.field("Package") }
+func (s stanza) version() string { return s.field("Version") }
+
+// status returns the first and last of the three words in the Status field, such as "hold" and "installed" (dpkg(1)).
+func (s stanza) status() (selection, state string) {
+	selection, rest, _ := strings.Cut(s.field("Status"), " ")
+	_, state, _ = strings.Cut(rest, " ")
+	return selection, state
 }
 
-// set takes in a line, and returns the field that lines of continuation belong to.
-func (s *stanza) set(line []byte, last string) string {
-	if line[0] == ' ' || line[0] == '\t' {
-		if last == "Conffiles" {
-			s.conffiles += string(line) + "\n"
+// scanStanzas calls f for each stanza that names a package. The stanza is valid only during the call.
+func scanStanzas(r io.Reader, f func(name string, s stanza)) error {
+	scanner := bufio.NewScanner(r)
+	scanner.Buffer(make([]byte, 16<<10), maxStanza)
+	scanner.Split(splitStanza)
+	for scanner.Scan() {
+		s := stanza(scanner.Bytes())
+		if name := s.name(); name != "" && !strings.Contains(name, "\n") {
+			f(name, s)
 		}
-		return last
 	}
-	key, value, ok := bytes.Cut(line, []byte(":"))
-	if !ok {
-		return last
-	}
-	var to *string
-	switch string(key) {
-	case "Package":
-		to = &s.name
-	case "Version":
-		to = &s.version
-	case "Architecture":
-		to = &s.arch
-	case "Multi-Arch":
-		to = &s.multiArch
-	case "Status":
-		to = &s.status
-	case "Depends":
-		to = &s.depends
-	case "Pre-Depends":
-		to = &s.preDepends
-	case "Conflicts":
-		to = &s.conflicts
-	case "Breaks":
-		to = &s.breaks
-	case "Provides":
-		to = &s.provides
-	case "Filename":
-		to = &s.filename
-	case "SHA256":
-		to = &s.sha256
-	case "Size":
-		if n, err := strconv.ParseInt(string(bytes.TrimSpace(value)), 10, 64); err == nil {
-			s.size = n
+	return scanner.Err()
+}
+
+// splitStanza is a bufio.SplitFunc that splits after each empty line.
+func splitStanza(data []byte, atEOF bool) (int, []byte, error) {
+	end := 0
+	for line := range bytes.Lines(data) {
+		if end += len(line); string(line) == "\n" || string(line) == "\r\n" || atEOF && end == len(data) {
+			return end, data[:end], nil
 		}
-	case "Conffiles":
-		return "Conffiles"
 	}
-	if to != nil {
-		*to = string(bytes.TrimSpace(value))
-	}
-	return ""
+	return 0, nil, nil
 }
 
-// readStatus returns all of dpkg's status file.
-func (a *apt) readStatus() ([]*stanza, error) {
-	content, err := conffile.Read(a.host, statusPath, maxStatus)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the packages' state: %w", err)
-	}
-	var list []*stanza
-	err = readStanzas(bytes.NewReader(content), nil, func(s *stanza) { list = append(list, s) })
-	return list, err
-}
-
-// readList reads a list of an archive.
-func (a *apt) readList(name string, wanted map[string]bool, f func(*stanza)) error {
-	dir, base, err := conffile.Parent(a.host, listsDir+"/"+name, false)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	file, err := dir.Open(base)
+// scanFile is scanStanzas on a file.
+func scanFile(h *host.Host, path string, f func(name string, s stanza)) error {
+	file, err := conffile.Open(h, path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	return readStanzas(file, wanted, f)
+	return scanStanzas(file, f)
+}
+
+// scanList calls f for each version of the named packages that an archive's list offers for this architecture.
+func (a *apt) scanList(list string, names []string, f func(name string, s stanza)) error {
+	return scanFile(a.host, listsDir+"/"+list, func(name string, s stanza) {
+		if slices.Contains(names, name) && slices.Contains([]string{"all", debianArch()}, s.field("Architecture")) {
+			f(name, slices.Clone(s))
+		}
+	})
+}
+
+// debianArch is Debian's name for the agent's architecture.
+func debianArch() string {
+	return cmp.Or(map[string]string{"386": "i386", "arm": "armhf", "ppc64le": "ppc64el"}[runtime.GOARCH], runtime.GOARCH)
 }

@@ -2,6 +2,8 @@ package pkg
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -30,16 +32,12 @@ func (a *apt) mayLeaveUnsynced() bool {
 		return false
 	}
 	for _, name := range []string{dpkgDir, "/etc", "/usr"} {
-		dir, _, err := conffile.Parent(a.host, name+"/x", false)
+		dir, err := conffile.OpenDir(a.host, name)
 		if err != nil {
 			return false
 		}
 		var fs unix.Statfs_t
-		f, err := dir.Open(".")
-		if err == nil {
-			err = unix.Fstatfs(int(f.Fd()), &fs)
-			f.Close()
-		}
+		err = unix.Fstatfs(int(dir.Fd()), &fs)
 		dir.Close()
 		if err != nil || !slices.Contains([]int64{unix.EXT4_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC, unix.TMPFS_MAGIC}, int64(fs.Type)) {
 			return false
@@ -78,91 +76,9 @@ func (a *apt) saveDatabase() []converge.SavedFile {
 	return saved
 }
 
-// whole reports whether content can be all of a text file: what a power cut tears ends early, or in zeros.
-func whole(content []byte) bool {
-	return bytes.IndexByte(content, 0) < 0 && (len(content) == 0 || content[len(content)-1] == '\n')
-}
-
-// tornFile reports whether a power cut tore a file of which before is known.
-func (a *apt) tornFile(before *converge.SavedFile) (bool, error) {
-	now, err := conffile.Save(a.host, before.Path)
-	if err != nil || before.Absent && now.Absent {
-		return false, err
-	}
-	lost := now.Absent || len(now.Content) == 0 && len(before.Content) > 0
-	return lost && before.Path != pendingPath && !before.Absent || !whole(now.Content), nil
-}
-
-// torn reports whether a power cut tore dpkg's database, in which packages were being added.
-func (a *apt) torn(j *journal) (bool, error) {
-	for i := range j.Before[1:] {
-		if torn, err := a.tornFile(&j.Before[1+i]); err != nil || torn {
-			return torn, err
-		}
-	}
-	if content, err := conffile.Read(a.host, statusPath, maxStatus); err != nil || len(content) == 0 || !whole(content) {
-		return true, nil
-	}
-	now, err := a.readStatus()
-	if err != nil {
-		return false, err
-	}
-	err = readStanzas(bytes.NewReader(j.Before[0].Content), nil, func(s *stanza) {
-		// Adding packages takes none away.
-		if !slices.ContainsFunc(now, func(n *stanza) bool { return n.name == s.name }) {
-			now = nil
-		}
-	})
-	if err != nil || now == nil {
-		return true, nil
-	}
-	updates, err := conffile.List(a.host, updatesPath, "[0-9]*")
-	if err != nil {
-		return false, err
-	}
-	for _, name := range updates {
-		content, err := conffile.Read(a.host, updatesPath+"/"+name, maxCopied)
-		if err != nil || len(content) == 0 || !whole(content) {
-			return true, err
-		}
-	}
-	for _, name := range j.Packages {
-		if torn, err := a.tornInfo(now, name); err != nil || torn {
-			return torn, err
-		}
-	}
-	return false, nil
-}
-
-// tornInfo looks at what dpkg knows of one package.
-func (a *apt) tornInfo(status []*stanza, name string) (bool, error) {
-	files, err := a.infoFiles(name)
-	if err != nil {
-		return false, err
-	}
-	listed := false
-	for _, file := range files {
-		content, err := conffile.Read(a.host, file, maxSums)
-		if err != nil {
-			return false, err
-		}
-		switch path.Ext(file) {
-		case ".list":
-			listed = true
-			if len(content) == 0 || !whole(content) {
-				return true, nil
-			}
-		case ".md5sums", ".conffiles", ".triggers", ".shlibs", ".symbols":
-			if !whole(content) {
-				return true, nil
-			}
-		default: // a script, or any program
-			if len(bytes.Trim(content, "\x00")) == 0 {
-				return true, nil
-			}
-		}
-	}
-	return !listed && slices.ContainsFunc(status, func(s *stanza) bool { return s.name == name && strings.HasSuffix(s.status, " installed") }), nil
+// intact reports whether content looks like a complete text file. A power cut leaves files empty, truncated or zero-filled.
+func intact(content []byte) bool {
+	return bytes.HasSuffix(content, []byte("\n")) && bytes.IndexByte(content, 0) < 0
 }
 
 // infoFiles returns the paths of what dpkg has of a package, for whichever architecture.
@@ -203,50 +119,65 @@ func (a *apt) rollBack(j *journal) error {
 			if err != nil {
 				return err
 			}
-			if dir != choicesDir || len(content) == 0 || !whole(content) {
+			if dir != choicesDir || !intact(content) {
 				gone = append(gone, file)
 			}
 		}
 	}
 	for _, file := range gone {
-		if err := conffile.Apply(a.host, &conffile.File{Path: file, Absent: true}); err != nil {
+		if err := conffile.Remove(a.host, file); err != nil {
 			return err
 		}
 	}
-	for i := range j.Before {
-		f := &j.Before[i]
-		back := f.Path == statusPath || path.Dir(f.Path) == triggersDir
-		if !back {
-			// What maintainer scripts registered stands with what they did.
-			torn, err := a.tornFile(f)
+	for _, saved := range j.Before {
+		// Intact diversions, overrides and alternatives stay, because they match what maintainer scripts did on disk.
+		if saved.Path != statusPath && path.Dir(saved.Path) != triggersDir {
+			now, err := conffile.Save(a.host, saved.Path)
 			if err != nil {
 				return err
 			}
-			back = torn
-		}
-		if back {
-			if err := conffile.Restore(a.host, *f); err != nil {
-				return err
+			if intact(now.Content) {
+				continue
 			}
+		}
+		if err := conffile.Restore(a.host, saved); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// settle has dpkg end what it can by itself, with the database from before the transaction where the present one is torn.
-func (a *apt) settle(j *journal, configure func() error) error {
-	torn, err := a.torn(j)
-	if err != nil {
-		return err
-	}
-	if !torn {
-		// What dpkg cannot make sense of is torn as well.
-		if err = configure(); !errs.Is(err, errs.Internal) {
+// recoverDatabase makes dpkg's database usable after a power cut during an unsynced transaction. It rolls back without
+// looking for damage, since the transaction's packages are reinstalled anyway. A database that someone has used
+// in the meantime is kept unless dpkg rejects it.
+func (a *apt) recoverDatabase(ctx context.Context, j *journal) error {
+	if a.usedSince(j) {
+		if err := a.configure(ctx); !errs.Is(err, errs.Internal) {
 			return err
 		}
 	}
 	if err := a.rollBack(j); err != nil {
 		return err
 	}
-	return configure()
+	return a.configure(ctx)
+}
+
+// usedSince reports whether the status file is intact and shows that a package outside the transaction has since been
+// installed, upgraded, removed or held.
+func (a *apt) usedSince(j *journal) bool {
+	status, err := conffile.Read(a.host, statusPath, maxStatus)
+	if err != nil || !intact(status) {
+		return false
+	}
+	key := func(s stanza) [3]string {
+		selection, _ := s.status()
+		return [3]string{s.name(), s.version(), selection}
+	}
+	saved, used := make(map[[3]string]bool), false
+	err = errors.Join(
+		scanStanzas(bytes.NewReader(j.Before[0].Content), func(_ string, s stanza) { saved[key(s)] = true }),
+		scanStanzas(bytes.NewReader(status), func(name string, s stanza) {
+			used = used || s.version() != "" && !saved[key(s)] && !slices.Contains(j.Packages, name)
+		}))
+	return used && err == nil
 }

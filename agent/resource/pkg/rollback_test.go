@@ -11,7 +11,16 @@ import (
 	"github.com/provisionr/provisionr/agent/host/hosttest"
 )
 
-// TestTorn tears dpkg's database in every way that a power cut may, in mid-transaction, and shows that it is noticed, that the
+const other = "\nPackage: other\nStatus: install ok installed\nVersion: 1\n"
+
+// beginUnsynced leaves the journal of an unsynced transaction that installs vim.
+func beginUnsynced(a *apt) error {
+	j := a.newJournal([]target{{name: "vim"}}, nil)
+	j.Before = a.saveDatabase()
+	return a.writeJournal(j)
+}
+
+// TestTorn tears dpkg's database in every way that a power cut may, in mid-transaction, and shows that the
 // database from before is put back, and that the packages are then added again.
 func TestTorn(t *testing.T) {
 	const added = "\nPackage: vim\nStatus: install ok installed\nVersion: 1\n"
@@ -25,9 +34,11 @@ func TestTorn(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, file, content string
-		torn                bool
+		rolledBack          bool
 	}{
-		{"whole", "", "", false},
+		{"intact", "", "", true},
+		{"a package installed since", statusPath, statusFile + added + other, false},
+		{"a package upgraded since", statusPath, strings.Replace(statusFile, "7.2-1", "7.2-2", 1) + added, false},
 		{"status emptied", statusPath, "", true},
 		{"status zeroed", statusPath, strings.Repeat("\x00", 500), true},
 		{"status cut in a line", statusPath, statusFile[:100], true},
@@ -41,8 +52,8 @@ func TestTorn(t *testing.T) {
 		{"diversions emptied", dpkgDir + "/diversions", "", true},
 		{"triggers gone", triggersDir + "/File", "gone", true},
 		{"alternative zeroed", choicesDir + "/editor", "\x00", true},
-		{"pending triggers emptied", pendingPath, "", false},
-		{"another package's", infoDir + "/vim-runtime.list", "", false},
+		{"pending triggers emptied", pendingPath, "", true},
+		{"another package's", infoDir + "/vim-runtime.list", "", true},
 	} {
 		m := newMachine(t)
 		for name, content := range before {
@@ -50,7 +61,7 @@ func TestTorn(t *testing.T) {
 		}
 		a := m.resource().manager.(*apt)
 		m.write(bootIDPath, "before\n")
-		if err := a.openJournal([]target{{name: "vim"}}, []*stanza{{name: "vim"}}, a.saveDatabase()); err != nil {
+		if err := beginUnsynced(a); err != nil {
 			t.Fatal(err)
 		}
 		m.write(bootIDPath, "now\n")
@@ -67,15 +78,11 @@ func TestTorn(t *testing.T) {
 				m.write(c.file, c.content)
 			}
 		}
-		j, err := a.readJournal()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if torn, err := a.torn(j); err != nil || torn != c.torn {
-			t.Errorf("%s: torn %v, %v", c.name, torn, err)
-		}
 		m.commands.On("dpkg", func(hosttest.Call) (host.Result, error) {
-			if !c.torn {
+			if !c.rolledBack {
+				if m.read(statusPath) != c.content {
+					t.Errorf("%s: the database was rolled back", c.name)
+				}
 				return host.Result{}, os.RemoveAll(m.path(updatesPath))
 			}
 			for name, content := range before {
@@ -118,11 +125,11 @@ func TestNotUnderstood(t *testing.T) {
 		m := newMachine(t)
 		a := m.resource().manager.(*apt)
 		m.write(bootIDPath, "before\n")
-		if err := a.openJournal([]target{{name: "vim"}}, nil, a.saveDatabase()); err != nil {
+		if err := beginUnsynced(a); err != nil {
 			t.Fatal(err)
 		}
 		m.write(bootIDPath, "now\n")
-		m.write(statusPath, statusFile+"\nPackage: vim\nStatus: install ok unpacked\nVersion: 1\n")
+		m.write(statusPath, statusFile+other+"\nPackage: vim\nStatus: install ok unpacked\nVersion: 1\n")
 		m.write(infoDir+"/vim.list", "/.\n")
 		m.commands.On("dpkg", func(hosttest.Call) (host.Result, error) {
 			if strings.Contains(m.read(statusPath), "vim") {
