@@ -38,6 +38,9 @@ type files struct {
 	notify *os.File
 	// dirs are the watched directories, by the kernel's number; several paths may lead to one.
 	dirs map[int32]*dir
+	// pinned holds the watched directories in /proc open. Otherwise the kernel may evict one from its cache and create a new
+	// inode at the next lookup, which silently ends the watch.
+	pinned []*os.File
 }
 
 // dir is a watched directory.
@@ -76,6 +79,7 @@ func (f *files) run(ctx context.Context, t teller) error {
 	defer func() {
 		f.mu.Lock()
 		f.notify = nil
+		f.pin(nil)
 		f.mu.Unlock()
 		_ = notify.Close()
 	}()
@@ -179,6 +183,7 @@ func (f *files) placeOnce() (more bool) {
 	for _, name := range f.names {
 		f.locate(filepath.Join(f.root, name), name, at)
 	}
+	f.pin(wanted)
 	dirs := make(map[int32]*dir, len(wanted))
 	for path, d := range wanted {
 		wd, err := addWatch(f.notify, path)
@@ -204,6 +209,23 @@ func (f *files) placeOnce() (more bool) {
 	}
 	f.dirs = dirs
 	return more
+}
+
+// pin replaces the pinned directories.
+func (f *files) pin(wanted map[string]*dir) {
+	old, proc := f.pinned, filepath.Join(f.root, "proc")+"/"
+	f.pinned = nil
+	for path := range wanted {
+		if !strings.HasPrefix(path, proc) {
+			continue
+		}
+		if d, err := os.Open(path); err == nil {
+			f.pinned = append(f.pinned, d)
+		}
+	}
+	for _, d := range old {
+		d.Close()
+	}
 }
 
 // locate finds the directories by which a path is watched: its own, or the nearest above; itself where it is one; and that of

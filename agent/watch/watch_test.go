@@ -241,6 +241,15 @@ func TestNetwork(t *testing.T) {
 	}
 }
 
+func TestKernelParameter(t *testing.T) {
+	const name = "/proc/sys/net/ipv4/ip_default_ttl"
+	ns, f := namespace(t), newFiles("/")
+	f.set([]string{name})
+	e := hear(t, here{f, ns})
+	write(t, name, "63")
+	e.wait(t, name)
+}
+
 func TestTables(t *testing.T) {
 	ns := namespace(t)
 	w := newTables()

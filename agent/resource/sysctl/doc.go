@@ -1,6 +1,8 @@
-// Package sysctl keeps kernel parameters: in a file that the system reads at boot, and in the running kernel.
+// Package sysctl manages kernel parameters, both in the running kernel and in a file that is read at boot.
 //
-// A live value that differs is drift. The kernel tells nobody of such a change, so that the full check finds it. A name may
-// have patterns, as net.ipv4.conf.*.rp_filter: each parameter that matches is kept. A parameter that is no longer listed gets
-// back the value that it had, unless somebody else changed it since. One that is named itself is left out of patterns. In a container only those of its own network, net.*, are its own.
+// A write through the machine's /proc/sys raises an inotify event and is repaired at once. The full check finds the rest: values
+// that the kernel changes itself, writes through another mount of /proc, and parameters that appear later.
+//
+// A name may be a pattern, such as net.ipv4.conf.*.rp_filter; an exact name overrides it. A parameter that leaves the manifest
+// gets its earlier value back, unless someone else has changed it since. A container can manage only net.*.
 package sysctl

@@ -29,6 +29,8 @@ const (
 	// maxValue bounds what is read of a parameter; maxMatches how many a pattern may stand for.
 	maxValue   = 64 << 10
 	maxMatches = 4096
+	// maxWatched bounds the parameters that are watched for writes. The full check covers the rest.
+	maxWatched = 256
 )
 
 // New returns the resource for all parameters, and one for each that the machine cannot have.
@@ -92,7 +94,15 @@ func (r *parameters) After() []string { return []string{"package", "module"} }
 
 // Triggers implements converge.Triggered.
 func (r *parameters) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: confPath}}
+	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: confPath}}
+	// Check reports any error.
+	_ = r.live(func(_ *os.Root, _ parameter, file, _ string, _ error) error {
+		if len(triggers) <= maxWatched {
+			triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: path.Join("/", procPath, file)})
+		}
+		return nil
+	})
+	return triggers
 }
 
 // Check implements converge.Resource.

@@ -39,6 +39,17 @@ func read(t *testing.T, h *host.Host, name string) string {
 	return string(b)
 }
 
+func TestLiveValuesAreWatched(t *testing.T) {
+	h, _ := machine(t, map[string]string{"net/a/x": "0", "net/b/x": "0", "net/b/y": "0"})
+	var got []string
+	for _, trigger := range converge.Triggers(New(state(false, map[string]string{"net.*.x": "1", "vm.later": "1"}), h)) {
+		got = append(got, trigger.Name)
+	}
+	if want := confPath + " /proc/sys/net/a/x /proc/sys/net/b/x /proc/sys/vm/later"; strings.Join(got, " ") != want {
+		t.Errorf("watched %v, want %s", got, want)
+	}
+}
+
 func TestConverge(t *testing.T) {
 	h, c := machine(t, map[string]string{
 		"vm/swappiness": "60\n", "net/ipv4/tcp_rmem": "4096\t131072\t6291456\n", "kernel/x": "16\n",
