@@ -209,7 +209,7 @@ func (a *Agent) wire(boot string) (err error) {
 type noCommands struct{}
 
 func (noCommands) Stream(context.Context, host.Command, io.Writer, io.Writer) (int, error) {
-	return 0, errs.New(errs.Unsupported, "cannot run commands on this machine: it runs none for operators")
+	return 0, errs.New(errs.Unsupported, "cannot run commands on this machine: remote commands are not supported")
 }
 
 // bootID changes with each boot of the machine. A container has its host's in the kernel, so it gets one of its own, kept
@@ -248,7 +248,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if a.config.Parts.Adopt != nil {
 		if err := a.config.Parts.Adopt(s, a.config.Host); err != nil {
-			a.config.Logger.Error("cannot note what an earlier agent made", "error", err)
+			a.config.Logger.Error("cannot record the changes of an earlier agent", "error", err)
 		}
 	}
 	if s != nil {

@@ -67,7 +67,7 @@ func (a *Agent) ask(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, fun
 			answer.Kind = &agentv1.Answer_Task{Task: result}
 		}
 	default:
-		err = errs.New(errs.Unsupported, "this agent does not know what it is asked: it is older than the server")
+		err = errs.New(errs.Unsupported, "this agent does not support the request: it is older than the server")
 	}
 	if err != nil {
 		answer.Error = clip(err.Error())
@@ -93,7 +93,7 @@ func (a *Agent) ask(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, fun
 			}
 		}()
 		if err := next(life); err != nil {
-			a.config.Logger.Error("cannot do what a server asked for", "error", err)
+			a.config.Logger.Error("cannot handle a server's request", "error", err)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func reach(ctx context.Context, address string, port uint32) *agentv1.Reach {
 	}
 	r.Greeting = strings.ToValidUTF8(strings.TrimRight(line, "\r\n"), "?")
 	if err != nil && line == "" {
-		r.Error = clip("connected, and not greeted: " + err.Error())
+		r.Error = clip("connected, but got no greeting: " + err.Error())
 	}
 	return r
 }

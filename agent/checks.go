@@ -70,12 +70,12 @@ func proofOf(s *desired.State, c *agentv1.Check, o *agentv1.CheckOutcome) *agent
 // question says what a check wants, and what to do where it does not hold. Arguments of a command are left out: they are long, or
 // nobody's business.
 func question(s *desired.State, c *agentv1.Check) (expected, remedy string) {
-	const journal = "see the journal of the service that is asked"
+	const journal = "see the journal of the checked service"
 	switch {
 	case len(c.GetCommand()) > 0:
-		expected, remedy = c.Command[0]+" succeeds", fmt.Sprintf("run the check's command by `provisionr exec %s`", s.Machine.GetName())
+		expected, remedy = c.Command[0]+" succeeds", fmt.Sprintf("run the check's command with `provisionr exec %s`", s.Machine.GetName())
 	case c.GetTcp() > 0:
-		expected, remedy = fmt.Sprintf("port %d takes connections", c.GetTcp()), "see on which address the service listens: ss -ltn"
+		expected, remedy = fmt.Sprintf("port %d takes connections", c.GetTcp()), "check which address the service listens on: ss -ltn"
 	case c.GetHttp() != "":
 		expected, remedy = "the service answers over HTTP", journal
 	case c.GetDns() != "":

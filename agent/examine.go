@@ -12,9 +12,9 @@ func (a *Agent) examine(ctx context.Context, e *agentv1.Examine) (*agentv1.Exami
 	s := a.state.Load()
 	switch {
 	case a.config.Parts.Examine == nil:
-		return nil, errs.New(errs.Unsupported, "cannot make checks on this machine: it runs no commands")
+		return nil, errs.New(errs.Unsupported, "cannot run checks on this machine: it does not run commands")
 	case s == nil:
-		return nil, errs.New(errs.Unavailable, "cannot make checks: the machine has no desired state yet")
+		return nil, errs.New(errs.Unavailable, "cannot run checks: the machine has no desired state yet")
 	}
 	return a.config.Parts.Examine(ctx, s, e)
 }

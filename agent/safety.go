@@ -87,7 +87,7 @@ func (a *Agent) follow(ctx context.Context) error {
 			return nil
 		case <-overdue:
 			if _, err := upgrade.Undo(ctx, a.config.Host, "it had no session with a server in time, and its watchdog was gone"); err != nil {
-				a.config.Logger.Error("cannot take the upgrade back", "error", err)
+				a.config.Logger.Error("cannot roll back the upgrade", "error", err)
 			}
 			continue
 		case <-a.linked:

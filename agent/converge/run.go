@@ -68,7 +68,7 @@ func (r *Run) Changed() int {
 
 var (
 	// ErrAudit is the error of a resource that differs in a plan that only audits.
-	ErrAudit = errors.New("differs, and is only looked at")
+	ErrAudit = errors.New("differs; not changed in audit mode")
 )
 
 // blockedError is that of a resource that was not tried because one before it failed. It tells why that did.

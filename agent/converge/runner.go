@@ -393,7 +393,7 @@ func (r *Runner) conclude(p *plan, run *Run, looked []bool) Report {
 		report.Changes = append(report.Changes, o.change(run.Ended))
 		if strikes > 0 {
 			fight := fmt.Sprintf("repaired %d times in a row: something else changes it too; it is repaired after %s from now on", strikes, slow)
-			r.config.Logger.Warn("resource drifts again and again", "resource", o.Resource, "repairs", strikes, "pause", slow)
+			r.config.Logger.Warn("resource keeps drifting", "resource", o.Resource, "repairs", strikes, "pause", slow)
 			report.Changes = append(report.Changes, &agentv1.ResourceChange{Resource: o.Resource, Drift: true, At: timestamppb.New(run.Ended), Error: fight})
 		}
 	}

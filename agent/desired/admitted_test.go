@@ -161,7 +161,7 @@ func refused() []refusal {
 		{"locale", func(p *parts) { p.pool.Locale = "C\nLD_PRELOAD=x" }, "locale"},
 		{"swap", func(p *parts) { p.pool.Swap.Path = "/a b" }, "swap"},
 		{"mount", func(p *parts) { p.pool.Filesystems[0].Path = "/data x" }, "file system"},
-		{"mount twice", func(p *parts) { p.pool.Filesystems[1].Path = "/data" }, "twice"},
+		{"mount twice", func(p *parts) { p.pool.Filesystems[1].Path = "/data" }, "duplicate"},
 		{"disk and device", func(p *parts) { p.pool.Filesystems[0].Device = "/dev/vdb" }, "one disk"},
 		{"device", func(p *parts) { p.pool.Filesystems[1].Device = "/dev/../etc/passwd" }, "device"},
 		{"file system", func(p *parts) { p.pool.Filesystems[0].Type = "btrfs" }, "type"},

@@ -12,7 +12,7 @@ func (s *State) validateGroups() error {
 	seen := make(map[string]bool)
 	for _, g := range s.Pool.Groups {
 		if !isUser(g.Name) || seen[g.Name] {
-			return invalid("group %q, or it comes twice", g.Name)
+			return invalid("group %q (invalid or duplicate)", g.Name)
 		}
 		seen[g.Name] = true
 	}

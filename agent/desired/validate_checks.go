@@ -8,7 +8,7 @@ func (s *State) validateChecks() error {
 	seen := make(map[string]bool)
 	for _, c := range s.Pool.Checks {
 		if !isLabel(c.Name) || seen[c.Name] {
-			return invalid("check %q, or it comes twice", c.Name)
+			return invalid("check %q (invalid or duplicate)", c.Name)
 		}
 		for i, word := range c.Command {
 			if strings.ContainsRune(word, 0) || i == 0 && word == "" {

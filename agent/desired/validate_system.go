@@ -76,7 +76,7 @@ func (s *State) validateDisks() error {
 	for _, f := range s.Pool.Filesystems {
 		switch {
 		case !isPath(f.Path) || !isWord(f.Path) || seen[f.Path]:
-			return invalid("path %q of a file system, or it comes twice", f.Path)
+			return invalid("path %q of a file system (invalid or duplicate)", f.Path)
 		case (f.Disk > 0) == (f.Device != ""):
 			return invalid("file system %s is not on one disk or device", f.Path)
 		case f.Device != "" && (!strings.HasPrefix(f.Device, "/dev/") || !isPath(f.Device) || !isWord(f.Device)):

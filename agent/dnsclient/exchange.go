@@ -20,7 +20,7 @@ const headerSize = 12
 
 var (
 	errQuery  = errors.New("not a query with one question")
-	errAnswer = errors.New("the answer is not one to the question")
+	errAnswer = errors.New("the answer does not match the question")
 )
 
 // Exchange sends a query with one question to a server, under an id and from a port of its own, and returns the answer, which

@@ -48,7 +48,7 @@ func New(h *host.Host) *Examiner {
 // empty, ports are looked for on the loopback.
 func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Examine) (*agentv1.Examination, error) {
 	if len(e.GetChecks()) > maxChecks {
-		return nil, errs.New(errs.Exhausted, "cannot make %d checks at once: at most %d", len(e.GetChecks()), maxChecks)
+		return nil, errs.New(errs.Exhausted, "cannot run %d checks at once: at most %d", len(e.GetChecks()), maxChecks)
 	}
 	examined := &agentv1.Examination{Outcomes: make([]*agentv1.CheckOutcome, len(e.GetChecks()))}
 	var all sync.WaitGroup
@@ -101,7 +101,7 @@ func (x *Examiner) ask(ctx context.Context, address string, c *agentv1.Check) (h
 	case c.GetDns() != "":
 		holds, found = x.dns(ctx, c.GetDns(), c.GetExpect())
 	default:
-		return false, "this agent does not know the question: it is older than the server"
+		return false, "this agent does not support the check: it is older than the server"
 	}
 	if !holds && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		found = fmt.Sprintf("no answer within %s", within)

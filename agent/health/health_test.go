@@ -79,7 +79,7 @@ func TestQuestions(t *testing.T) {
 		{&agentv1.Check{Dns: "db.example", Expect: "10.0.0.1"}, true, "10.0.0.1, 10.0.0.12"},
 		{&agentv1.Check{Dns: "db.example", Expect: "10.0.0.2"}, false, "10.0.0.1, 10.0.0.12"},
 		{&agentv1.Check{Dns: "other.example"}, false, "other.example is not found"},
-		{&agentv1.Check{}, false, "this agent does not know the question: it is older than the server"},
+		{&agentv1.Check{}, false, "this agent does not support the check: it is older than the server"},
 	} {
 		if got := one(t, x, c.check); got.Holds != c.holds || got.Found != c.found {
 			t.Errorf("%v: %v, %q", c.check, got.Holds, got.Found)

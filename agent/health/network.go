@@ -45,7 +45,7 @@ func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return false, "the address cannot be asked"
+		return false, "the address cannot be requested"
 	}
 	req.Close = true
 	port := cmp.Or(u.Port(), map[string]string{"https": "443"}[u.Scheme], "80")

@@ -112,7 +112,7 @@ func (i *Identity) loadState() error {
 	}
 	b := i.bootstrap
 	if i.state.MachineID != "" && b.Token != "" && (i.state.MachineID != b.MachineID || i.state.ClusterID != b.ClusterID) {
-		i.config.Logger.Warn("bootstrap file is of another machine: starting a new identity", "old", i.state.MachineID, "new", b.MachineID)
+		i.config.Logger.Warn("bootstrap file belongs to another machine: starting a new identity", "old", i.state.MachineID, "new", b.MachineID)
 		if err := os.RemoveAll(i.dir()); err != nil {
 			return errs.New(errs.Internal, "cannot remove old identity: %w", err)
 		}
@@ -246,7 +246,7 @@ func (i *Identity) SetTrust(t *agentv1.Trust) error {
 
 func (i *Identity) takeTrust(next *state, t *agentv1.Trust) error {
 	if t.ClusterId != i.id.Cluster {
-		return errs.New(errs.Internal, "cannot accept trust bundle: it is of cluster %q", t.ClusterId)
+		return errs.New(errs.Internal, "cannot accept trust bundle: it belongs to cluster %q", t.ClusterId)
 	}
 	if len(t.Endpoints) == 0 || len(t.Endpoints) > maxEndpoints {
 		return errs.New(errs.Internal, "cannot accept trust bundle: it has %d endpoints", len(t.Endpoints))

@@ -99,7 +99,7 @@ func (i *Identity) RenewIn() (time.Duration, error) {
 	}
 	life := cert.Leaf.NotAfter.Sub(cert.Leaf.NotBefore)
 	if life <= 0 {
-		return 0, errs.New(errs.Invalid, "cannot plan renewal: the certificate has no life")
+		return 0, errs.New(errs.Invalid, "cannot plan renewal: the certificate has no validity period")
 	}
 	at := pki.RenewAt(cert.Leaf).Add(rand.N(life/10 + 1))
 	return max(at.Sub(i.clock.now()), minRenewal), nil

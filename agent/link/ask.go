@@ -17,7 +17,7 @@ func (s *session) ask(ctx context.Context, ask *agentv1.Ask) error {
 	select {
 	case s.asks <- struct{}{}:
 	default:
-		return answer(&agentv1.Answer{Error: fmt.Sprintf("this machine is asked more than %d things at once", maxAsks)})
+		return answer(&agentv1.Answer{Error: fmt.Sprintf("this machine has more than %d concurrent requests", maxAsks)})
 	}
 	s.tasks.Go(func() {
 		defer func() { <-s.asks }()
@@ -32,5 +32,5 @@ func (s *session) ask(ctx context.Context, ask *agentv1.Ask) error {
 
 // refuse answers where there is nobody to ask.
 func refuse(context.Context, *agentv1.Ask) (*agentv1.Answer, func()) {
-	return &agentv1.Answer{Error: errs.New(errs.Unsupported, "this agent is asked nothing").Error()}, nil
+	return &agentv1.Answer{Error: errs.New(errs.Unsupported, "this agent accepts no requests").Error()}, nil
 }

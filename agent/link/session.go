@@ -191,7 +191,7 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 // trust takes a bundle. One that cannot be used is logged: the old one still serves.
 func (s *session) trust(t *agentv1.Trust) {
 	if err := s.Identity.SetTrust(t); err != nil {
-		s.Logger.Error("cannot take the trust bundle", "error", err)
+		s.Logger.Error("cannot install the trust bundle", "error", err)
 	}
 }
 

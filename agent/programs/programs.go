@@ -174,7 +174,7 @@ func (s *Store) fetch(ctx context.Context, to string, sha []byte) (err error) {
 		return err
 	}
 	if !bytes.Equal(h.Sum(nil), sha) {
-		return errors.Join(errs.New(errs.Internal, "what was sent does not have the hash %x", sha), os.Remove(part))
+		return errors.Join(errs.New(errs.Internal, "the download does not have the hash %x", sha), os.Remove(part))
 	}
 	if err := errors.Join(f.Chmod(0o755), f.Sync()); err != nil {
 		return err

@@ -56,7 +56,7 @@ func (p *Prover) certified(s *desired.State) verdict {
 		}
 		c, err := parseCertificate(line)
 		if err != nil {
-			wrong = append(wrong, path.Base(file)+" is no certificate of a host")
+			wrong = append(wrong, path.Base(file)+" is not a host certificate")
 			continue
 		}
 		now := uint64(time.Now().Unix())

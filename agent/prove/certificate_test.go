@@ -65,9 +65,9 @@ func TestCertified(t *testing.T) {
 		"future":        {certificate(t, authority, 2, now.Add(day), now.Add(2*day), fqdn), no, "not valid yet"},
 		"other name":    {certificate(t, authority, 2, now.Add(-day), now.Add(day), "zk-2.example.internal"), no, "is not for zk-1"},
 		"other signer":  {certificate(t, other, 2, now.Add(-day), now.Add(day), fqdn), no, "not signed by the cluster"},
-		"of a user":     {certificate(t, authority, 1, now.Add(-day), now.Add(day), fqdn), no, "no certificate of a host"},
+		"of a user":     {certificate(t, authority, 1, now.Add(-day), now.Add(day), fqdn), no, "not a host certificate"},
 		"tampered with": {good[:at] + "A" + strings.ToLower(good[at+1:at+3]) + good[at+3:], no, ""},
-		"cut off":       {good[:len(good)/2], no, "no certificate of a host"},
+		"cut off":       {good[:len(good)/2], no, "not a host certificate"},
 	} {
 		w, s := newWorld(t), state()
 		s.Pool.Ssh = &agentv1.Ssh{Certificates: true}

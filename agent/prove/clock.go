@@ -36,7 +36,7 @@ func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
 		if known, off := p.known.now(time.Now()); known != "" && off <= most {
 			return proven(expected, "within "+most.String()+" of "+known+note)
 		}
-		return unprovable(expected, "no time server answers"+note, "see that the machine reaches its time servers on UDP port 123")
+		return unprovable(expected, "no time server answers"+note, "check that the machine reaches its time servers on UDP port 123")
 	}
 	p.known.set(server, best)
 	// Half of the way there and back is the sample's error (RFC 5905 section 8).
@@ -44,7 +44,7 @@ func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
 	case off <= most:
 		return proven(expected, "within "+most.String()+" of "+server+note)
 	case off <= most+best.RTT/2:
-		return unprovable(expected, "the way to "+server+" is too slow to tell"+note, "use a time server that is nearer")
+		return unprovable(expected, "the way to "+server+" answers too slowly for a measurement"+note, "use a time server that is nearer")
 	}
 	side := "behind"
 	if best.Offset < 0 {

@@ -106,7 +106,7 @@ func mismatch(expected string, wrong []string, remedy string) verdict {
 
 // sharedKernel is the verdict of what is the host's: a container shares its kernel.
 func sharedKernel(expected string) verdict {
-	return unprovable(expected, "it is the kernel's of the host, which this machine shares", "use provider qemu, where a machine has its own kernel")
+	return unprovable(expected, "it belongs to the host's kernel, which this machine shares", "use provider qemu, where a machine has its own kernel")
 }
 
 // enforced changes what is to be done where the agent may not do it.

@@ -169,7 +169,7 @@ func TestAskedFaults(t *testing.T) {
 			w.write(t, "proc/sys/net/ipv4/conf/eth1/rp_filter", "0\n")
 			s.Pool.Sysctl["net.ipv4.conf.*.rp_filter"], s.Pool.Sysctl["net.ipv4.conf.eth1.rp_filter"] = "0x1", "0"
 		}, "sysctl", yes, ""},
-		{"unknown sysctl", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Sysctl["vm.none"] = "1" }, "sysctl", no, "vm.none is no parameter"},
+		{"unknown sysctl", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Sysctl["vm.none"] = "1" }, "sysctl", no, "vm.none is not a parameter"},
 		{"sysctl of the host", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.SharedKernel = true }, "sysctl", maybe, "shares"},
 		{"sysctl of the network, shared", func(_ *testing.T, _ *world, s *desired.State) {
 			s.Machine.SharedKernel = true
@@ -215,7 +215,7 @@ func TestAskedFaults(t *testing.T) {
 		{"name twice", func(_ *testing.T, _ *world, s *desired.State) {
 			s.Members["web"] = []*agentv1.Member{{Name: "web-1", Index: 1, Fqdn: "ZK-1.example.internal"}}
 		}, "hadoop.fqdn", no, "web-1 has it too"},
-		{"public address", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.Address = "8.8.8.8" }, "hadoop.address", no, "no private address"},
+		{"public address", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.Address = "8.8.8.8" }, "hadoop.address", no, "not a private address"},
 		{"address not up", func(_ *testing.T, w *world, _ *desired.State) { w.links = w.links[:1] }, "hadoop.address", no, "no interface has it"},
 		{"two names", func(_ *testing.T, w *world, _ *desired.State) {
 			w.dns["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = answer{data: []string{"a", "zk-1.example.internal"}}

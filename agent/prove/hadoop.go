@@ -54,7 +54,7 @@ func (p *Prover) privateAddress(ctx context.Context, s *desired.State) verdict {
 	expected := fmt.Sprintf("%s is %s, private, on an interface", s.Machine.GetFqdn(), address)
 	// RFC 6598's range is private too: providers give it to machines.
 	if shared := netip.MustParsePrefix("100.64.0.0/10"); !address.IsPrivate() && !shared.Contains(address) {
-		return failed(expected, address.String()+" is no private address", "put the pool into a private network")
+		return failed(expected, address.String()+" is not a private address", "put the pool into a private network")
 	}
 	if _, ok := p.own(s); !ok {
 		return failed(expected, "no interface has it", "see whether something else configures the network of the machine")
@@ -158,7 +158,7 @@ func (p *Prover) programsReverse(ctx context.Context, address, fqdn string) stri
 // neverLoopback proves that the machine's own name leads to the network, in /etc/hosts too.
 func (p *Prover) neverLoopback(ctx context.Context, s *desired.State) verdict {
 	expected := s.Machine.GetFqdn() + " is never a loopback address"
-	const remedy = "take the name out of the loopback lines of /etc/hosts, and see who writes them: cloud-init's manage_etc_hosts, or the image"
+	const remedy = "remove the name from the loopback lines of /etc/hosts, and check what writes them: cloud-init's manage_etc_hosts, or the image"
 	content, err := p.host.ReadFile("/etc/hosts")
 	if err != nil {
 		return unprovable(expected, "/etc/hosts cannot be read", "see /etc/hosts on the machine")

@@ -29,7 +29,7 @@ func (p *Prover) sysctl(s *desired.State) verdict {
 		}
 		paths, err := p.glob("proc/sys/" + name)
 		if err != nil || len(paths) == 0 {
-			wrong = append(wrong, key+" is no parameter of this kernel")
+			wrong = append(wrong, key+" is not a parameter of this kernel")
 			continue
 		}
 		for _, at := range paths {
@@ -82,7 +82,7 @@ func (p *Prover) modules(s *desired.State) verdict {
 	canonical := func(name string) string { return strings.ReplaceAll(name, "-", "_") }
 	content, err := p.host.ReadFile("/proc/modules")
 	if err != nil {
-		return unprovable(expected, "the kernel does not tell its modules", "use a kernel with modules")
+		return unprovable(expected, "the kernel does not list its modules", "use a kernel with modules")
 	}
 	loaded := make(map[string]bool)
 	for line := range strings.Lines(string(content)) {
@@ -126,7 +126,7 @@ func (p *Prover) timezone(zone string) verdict {
 		return failed(zone, found, repairs)
 	}
 	if _, err := root.Lstat(path.Join("usr/share/zoneinfo", zone)); err != nil && !isUTC(zone) {
-		return failed(zone, "the system knows no such zone", "add package tzdata to the pool")
+		return failed(zone, "the system has no such time zone", "add package tzdata to the pool")
 	}
 	return proven(zone, zone)
 }
@@ -161,7 +161,7 @@ func (p *Prover) locale(want string) verdict {
 	}
 	archive, err := p.host.ReadFile("/usr/lib/locale/locale-archive")
 	if err != nil || !bytes.Contains(archive, []byte("\x00"+normal+"\x00")) {
-		return failed(want, "the locale is set, and was not generated", repairs)
+		return failed(want, "the locale is set but was not generated", repairs)
 	}
 	return proven(want, want)
 }
@@ -179,7 +179,7 @@ func (p *Prover) swap(s *desired.State) verdict {
 	}
 	content, err := p.host.ReadFile("/proc/swaps")
 	if err != nil {
-		return unprovable(expected, "the kernel does not tell where it swaps to", "use a kernel with swap")
+		return unprovable(expected, "the kernel does not list its swap areas", "use a kernel with swap")
 	}
 	const header = 64 // KiB: the largest page
 	var found []string
@@ -208,7 +208,7 @@ func (p *Prover) filesystems(s *desired.State) verdict {
 	}
 	content, err := p.host.ReadFile("/proc/self/mountinfo")
 	if err != nil {
-		return unprovable(expected, "the kernel does not tell what is mounted", "see whether /proc is mounted")
+		return unprovable(expected, "the kernel does not list its mounts", "see whether /proc is mounted")
 	}
 	mounted := make(map[string][2]string) // the type and device of what is mounted last, by place
 	for line := range strings.Lines(string(content)) {
@@ -230,7 +230,7 @@ func (p *Prover) filesystems(s *desired.State) verdict {
 		case is[0] != kind:
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
 		case id == "":
-			wrong = append(wrong, fmt.Sprintf("%s is of %s, which has no UUID", f.Path, is[1]))
+			wrong = append(wrong, fmt.Sprintf("%s is mounted from %s, which has no UUID", f.Path, is[1]))
 		case !byUUID(string(table), f.Path, id) && !p.mountUnit(f.Path, id):
 			wrong = append(wrong, f.Path+" is not mounted by its UUID at boot")
 		}

@@ -198,7 +198,7 @@ func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Me
 	case err == nil:
 		return proven(expected, expected)
 	case errors.Is(err, os.ErrPermission):
-		return unprovable(expected, "the agent may not send a ping", "let the agent have CAP_NET_RAW")
+		return unprovable(expected, "the agent may not send a ping", "grant the agent CAP_NET_RAW")
 	case !peer.Ready:
 		return unprovable(expected, "no answer yet", "wait until the machine is up")
 	}

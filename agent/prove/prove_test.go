@@ -364,8 +364,8 @@ func TestSSHBanner(t *testing.T) {
 		took  time.Duration
 	}{
 		"slow sshd":        {4 * time.Second, "SSH-2.0-OpenSSH_9.2\r\n", yes, "SSH-2.0-OpenSSH_9.2", 4 * time.Second},
-		"slower":           {bannerTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", no, "says nothing within 5s", bannerTimeout},
-		"half a banner":    {0, "SSH-2.0-Open", no, "says nothing within 5s", bannerTimeout},
+		"slower":           {bannerTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", no, "sends nothing within 5s", bannerTimeout},
+		"half a banner":    {0, "SSH-2.0-Open", no, "sends nothing within 5s", bannerTimeout},
 		"another protocol": {3 * time.Second, "220 mail\r\n", no, "not sshd", 3 * time.Second},
 	} {
 		w := newWorld(t)

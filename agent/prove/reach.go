@@ -91,7 +91,7 @@ func (p *Prover) ssh(ctx context.Context, address string) verdict {
 	case r == connected:
 		return failed(expected, "something answers that is not sshd", remedy)
 	case r == mute:
-		return failed(expected, fmt.Sprintf("it takes connections, and says nothing within %s", bannerTimeout), remedy+", and whether the machine is overloaded")
+		return failed(expected, fmt.Sprintf("it accepts connections but sends nothing within %s", bannerTimeout), remedy+", and whether the machine is overloaded")
 	case r == refused:
 		return failed(expected, "nothing listens", remedy)
 	default:
@@ -116,7 +116,7 @@ func (p *Prover) firewall(ctx context.Context, s *desired.State, run outcomes) v
 	}
 	r, line := p.connect(ctx, s.Machine.GetAddress(), CanaryPort, probeTimeout)
 	if r != connected || line != s.Machine.GetMachineId() {
-		return failed(v.expected, fmt.Sprintf("the listener of the deny proof does not answer on port %d", CanaryPort), "see who uses the port on the machine, and the agent's log")
+		return failed(v.expected, fmt.Sprintf("the listener of the deny proof does not answer on port %d", CanaryPort), "check what uses the port on the machine, and the agent's log")
 	}
 	return proven(v.expected, inPlace)
 }

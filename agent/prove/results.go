@@ -80,7 +80,7 @@ func (p *Prover) os(want *agentv1.OperatingSystem) verdict {
 		content, err = p.host.ReadFile("/usr/lib/os-release")
 	}
 	if err != nil {
-		return unprovable(expected, "no os-release file", "use an image that says what it is")
+		return unprovable(expected, "no os-release file", "use an image that has /etc/os-release")
 	}
 	release := parseRelease(content)
 	found := release["ID"] + " " + release["VERSION_ID"]
@@ -118,7 +118,7 @@ func (p *Prover) hostname(name string, run outcomes) verdict {
 		return unprovable(name, fmt.Sprintf("cannot read the kernel's host name: %v", err), "see whether /proc is mounted")
 	}
 	if got := string(bytes.TrimSpace(now)); got != name {
-		return failed(name, got, "see who sets the host name: "+repairs)
+		return failed(name, got, "check what sets the host name: "+repairs)
 	}
 	if v := resources(run, name, "hosts"); v.state == agentv1.ProofState_PROOF_STATE_FAILED {
 		return failed(name, v.found, v.remedy)

@@ -26,7 +26,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	expected := fmt.Sprintf("port %d denied, port %d allowed", CanaryPort, port)
 	to, err := netip.ParseAddr(peer.Address)
 	if err != nil || !mayLeave(s, to, port) {
-		return unprovable(expected, "the egress rules of the machine that tries keep it from it", "allow the pool's machines to reach each other by an egress rule")
+		return unprovable(expected, "the egress rules of the probing machine block the probe", "allow the pool's machines to reach each other by an egress rule")
 	}
 	// A refusal comes from the peer's kernel behind the firewall: the port is open, only nobody listens.
 	reached := func(r reply) bool { return r == connected || r == refused }
@@ -59,7 +59,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	case reached(allowed):
 		return proven(expected, expected)
 	case allowed == mute:
-		return failed(expected, fmt.Sprintf("port %d answers for another machine", ConfirmPort), "see who else has the machine's address")
+		return failed(expected, fmt.Sprintf("port %d answers for another machine", ConfirmPort), "check whether another host has the machine's address")
 	case peer.Ready:
 		return failed(expected, fmt.Sprintf("port %d does not answer", port), "see whether the machine is up, and its firewall: nft list table inet provisionr")
 	}
@@ -152,7 +152,7 @@ func (p *Prover) egress(ctx context.Context, s *desired.State, run outcomes) ver
 	at := slices.IndexFunc(peers, func(m *agentv1.Member) bool { return m.Ready })
 	if at < 0 {
 		if v.state == agentv1.ProofState_PROOF_STATE_PROVEN {
-			v.found = inPlace + "; there is no ready peer to try them at"
+			v.found = inPlace + "; there is no ready peer to test them against"
 		}
 		return v
 	}

@@ -232,7 +232,7 @@ func (p *Prover) files(s *desired.State) verdict {
 			continue
 		}
 		if err != nil {
-			problem := f.Path + " cannot be looked at"
+			problem := f.Path + " cannot be inspected"
 			if errors.Is(err, fs.ErrNotExist) {
 				problem = f.Path + " is missing"
 			}
@@ -242,7 +242,7 @@ func (p *Prover) files(s *desired.State) verdict {
 		switch source := f.Source.(type) {
 		case *agentv1.File_Link:
 			if target, err := root.Readlink(strings.TrimPrefix(place, "/")); err != nil || target != source.Link {
-				wrong = append(wrong, fmt.Sprintf("%s is no link to %s", f.Path, source.Link))
+				wrong = append(wrong, fmt.Sprintf("%s is not a link to %s", f.Path, source.Link))
 			}
 		case *agentv1.File_Directory:
 			if !info.IsDir() {

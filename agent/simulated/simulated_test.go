@@ -145,7 +145,7 @@ func TestMachinesLive(t *testing.T) {
 		for {
 			m := in.Next(t)
 			if out := m.GetExecOutput(); out != nil {
-				if !strings.Contains(out.GetError(), "none for operators") {
+				if !strings.Contains(out.GetError(), "remote commands are not supported") {
 					t.Errorf("exec answered %v", out)
 				}
 				break

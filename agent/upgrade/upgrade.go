@@ -261,7 +261,7 @@ func takeBack(h *host.Host, why string, wanted func(*record) bool) (bool, error)
 		return false, err
 	}
 	if err := move(h, r.From); err != nil {
-		return false, fmt.Errorf("cannot take the upgrade back: %w", err)
+		return false, fmt.Errorf("cannot roll back the upgrade: %w", err)
 	}
 	r.Why = why
 	return true, errors.Join(u.write(failedPath, r), h.Remove(recordPath), h.Remove(bootPath))

@@ -162,7 +162,7 @@ func (w *Watcher) keep(ctx context.Context, kind converge.TriggerKind, source so
 		}
 		if text := err.Error(); text != reported {
 			reported = text
-			w.config.Logger.Warn("a source of events ended: what it would tell is found by the full check", "source", kind, "error", err)
+			w.config.Logger.Warn("an event source stopped; its drift is found only by the full check", "source", kind, "error", err)
 		}
 		timer := time.NewTimer(retry)
 		select {

@@ -76,8 +76,8 @@ func oneShot() {
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("provisionr-agent", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	root := flags.String("root", "/", "directory that all files of the machine are below")
-	repeat := flags.Int("repeat", 0, "with check: do it this many times more, and print what each costs inside an agent that runs")
+	root := flags.String("root", "/", "root directory of the machine's files")
+	repeat := flags.Int("repeat", 0, "with check: repeat it this many times and print the mean CPU time")
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	flags.Usage = func() {
 		fmt.Fprintln(stderr, "usage: provisionr-agent [flags] [status | check | undo [change | upgrade | boot]]")

@@ -133,12 +133,12 @@ func (d *download) compare() (string, error) {
 		return "", errs.New(errs.Conflict, "cannot write %s: it is a directory", d.want.Path)
 	case info.IsDir() && n == nil && d.want.Extract:
 		if empty, err := isEmpty(dir, base); err != nil || !empty {
-			return "", errors.Join(err, errs.New(errs.Conflict, "cannot replace %s: it is a directory that was not made by this", d.want.Path).
+			return "", errors.Join(err, errs.New(errs.Conflict, "cannot replace %s: it is a directory that this download did not create", d.want.Path).
 				WithHint("unpack into a directory of its own, or remove what is there"))
 		}
 		return d.missing(), nil
 	case d.want.Extract && info.Mode().IsRegular() && n == nil:
-		return "", errs.New(errs.Conflict, "cannot replace %s by a directory: it is a file that was not made by this", d.want.Path).
+		return "", errs.New(errs.Conflict, "cannot replace %s by a directory: it is a file that this download did not create", d.want.Path).
 			WithHint("remove it, or unpack elsewhere")
 	case info.IsDir() != d.want.Extract || !info.IsDir() && !info.Mode().IsRegular():
 		return d.want.Path + ": another kind of file\n" + d.missing(), nil

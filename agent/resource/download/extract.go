@@ -118,13 +118,13 @@ func (t *tree) tarEntry(h *tar.Header, in io.Reader) error {
 			return err
 		}
 		if target == "" {
-			return refused("%q links to what is left out", h.Name)
+			return refused("%q links to an entry that is not unpacked", h.Name)
 		}
 		if err := t.parents(name); err != nil {
 			return err
 		}
 		if info, err := t.root.Lstat(target); err != nil || !info.Mode().IsRegular() {
-			return refused("%q links to %q, which is no file of it", h.Name, h.Linkname)
+			return refused("%q links to %q, which is not a file in the archive", h.Name, h.Linkname)
 		}
 		return t.root.Link(target, name)
 	case tar.TypeXGlobalHeader:
@@ -231,7 +231,7 @@ func (t *tree) parents(name string) error {
 			return err
 		}
 		if !info.IsDir() {
-			return refused("%q is below something that is no directory", name)
+			return refused("%q is below something that is not a directory", name)
 		}
 	}
 	return nil

@@ -236,7 +236,7 @@ func differing(dir *os.Root, base string, was, is []entry, full bool) ([]string,
 		}
 		switch {
 		case !known:
-			lines = append(lines, e.Name+": not of the archive")
+			lines = append(lines, e.Name+": not from the archive")
 		case e != old:
 			lines = append(lines, e.Name+": changed")
 		}

@@ -49,7 +49,7 @@ func (d *download) claim(dir *os.Root, base string) error {
 	case err != nil:
 		return err
 	case !empty:
-		return errs.New(errs.Conflict, "cannot replace %s: it was made meanwhile, and not by this", d.want.Path)
+		return errs.New(errs.Conflict, "cannot replace %s: something else has created it in the meantime", d.want.Path)
 	}
 	return d.save(&note{Path: d.want.Path, Tree: true})
 }

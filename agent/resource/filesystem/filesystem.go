@@ -191,7 +191,7 @@ func (f *filesystem) taken() error {
 	for _, e := range fstab.Parse(string(b)) {
 		if e.Target == f.want.Path {
 			return errs.New(errs.Conflict, "cannot mount at %s: %s has a line for it, of %s", f.want.Path, fstabPath, e.Source).
-				WithHint("take the line out on the machine, or mount elsewhere")
+				WithHint("remove the line on the machine, or mount elsewhere")
 		}
 	}
 	return nil

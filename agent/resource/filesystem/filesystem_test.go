@@ -107,8 +107,8 @@ func TestNothingIsOverwritten(t *testing.T) {
 		{"LVM", "LVM volume", &agentv1.Filesystem{Disk: 1}, map[int64]string{0x218: "LVM2 001"}, nil},
 		{"unknown data", "data", &agentv1.Filesystem{Disk: 1}, map[int64]string{77777: "x"}, nil},
 		{"data at the end", "data", &agentv1.Filesystem{Disk: 1}, map[int64]string{8<<20 - 1: "x"}, nil},
-		{"the system's disk", "the system is on", &agentv1.Filesystem{Device: "/dev/vda"}, nil, nil},
-		{"a partition of the system's disk", "the system is on", &agentv1.Filesystem{Device: "/dev/vda1"}, nil, nil},
+		{"the system's disk", "is on a system disk", &agentv1.Filesystem{Device: "/dev/vda"}, nil, nil},
+		{"a partition of the system's disk", "is on a system disk", &agentv1.Filesystem{Device: "/dev/vda1"}, nil, nil},
 		{"something is mounted there", "is mounted there", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.mounted("vda1") }},
 		{"fstab has it", "/etc/fstab has a line", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.write("etc/fstab", "LABEL=x /data ext4 defaults 0 2\n") }},
 	} {

@@ -55,7 +55,7 @@ func (l *left) Apply(ctx context.Context) error {
 	for _, unit := range units {
 		if e := systemdunit.Remove(ctx, l.host, unit); e != nil {
 			err = errors.Join(err, errs.New(errs.Unavailable, "cannot unmount %s: %w", unit, e).
-				WithHint("see by fuser -vm on the machine who uses it; what is on the disk stays"))
+				WithHint("run fuser -vm on the machine to see what uses it; the data on the disk is kept"))
 		}
 	}
 	return err

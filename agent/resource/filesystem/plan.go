@@ -143,7 +143,7 @@ func (f *filesystem) disk(mounted []mount) (string, error) {
 	}
 	defer root.Close()
 	if system[wholeOf(root, name)] {
-		return "", errs.New(errs.Conflict, "cannot make file system %s: %s is of a disk that the system is on", f.want.Path, f.want.Device)
+		return "", errs.New(errs.Conflict, "cannot make file system %s: %s is on a system disk", f.want.Path, f.want.Device)
 	}
 	return name, nil
 }
@@ -207,7 +207,7 @@ func (f *filesystem) refuse(name string, on found) error {
 		what = "an empty partition"
 	}
 	return errs.New(errs.Conflict, "cannot make file system %s on /dev/%s: there is %s already, and what is on a disk is never overwritten", f.want.Path, name, what).
-		WithHint("if it may go, overwrite the beginning and the end of /dev/%s with zeros, as by blkdiscard --zeroout; if it shall be used, give it the type %s and the label %s", name, f.kind, f.label)
+		WithHint("to discard the data, zero the beginning and the end of /dev/%s, for example with blkdiscard --zeroout; to use it, give it the type %s and the label %s", name, f.kind, f.label)
 }
 
 func (f *filesystem) probe(name string) (found, error) {
@@ -218,16 +218,16 @@ func (f *filesystem) probe(name string) (found, error) {
 	defer root.Close()
 	dev, err := root.OpenFile("dev/"+name, os.O_RDONLY, 0)
 	if err != nil {
-		return found{}, errs.New(errs.Internal, "cannot look at /dev/%s: %w", name, err)
+		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
 	}
 	defer dev.Close()
 	size, err := dev.Seek(0, io.SeekEnd)
 	if err != nil {
-		return found{}, errs.New(errs.Internal, "cannot look at /dev/%s: %w", name, err)
+		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
 	}
 	on, err := probe(dev, size)
 	if err != nil {
-		return found{}, errs.New(errs.Internal, "cannot look at /dev/%s: %w", name, err)
+		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
 	}
 	return on, nil
 }

@@ -276,7 +276,7 @@ func (f *firewall) off(ctx context.Context) error {
 func (f *firewall) nft(ctx context.Context, rules string) error {
 	_, err := command.Run(ctx, f.host, host.Command{Path: "nft", Args: []string{"-f", "-"}, Stdin: strings.NewReader(rules), Timeout: nftTimeout})
 	if err != nil {
-		return errs.New(errs.Internal, "cannot load the firewall: %w", err).WithHint("see that package nftables is installed and the kernel has nf_tables")
+		return errs.New(errs.Internal, "cannot load the firewall: %w", err).WithHint("check that package nftables is installed and the kernel has nf_tables")
 	}
 	return nil
 }

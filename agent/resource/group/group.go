@@ -70,7 +70,7 @@ func (g *group) Check(context.Context) (converge.Diff, error) {
 		return converge.Diff{Text: "group is missing"}, nil
 	case g.want.Gid != 0 && now.GID != int(g.want.Gid):
 		return converge.Diff{}, errs.New(errs.Conflict, "cannot give group %s the number %d: it has %d", now.Name, g.want.Gid, now.GID).
-			WithHint("files carry the number: change it by groupmod(8) and their owners by hand, or take gid out of the manifest")
+			WithHint("existing files use the gid: change it with groupmod(8) and update those files, or remove gid from the manifest")
 	}
 	return converge.Diff{}, nil
 }
@@ -102,7 +102,7 @@ func (g *group) remove(ctx context.Context, name string) error {
 		return err
 	}
 	if now, ok := db.Group(name); ok && now.GID == 0 {
-		return errs.New(errs.Invalid, "cannot remove group %s: its number is 0", now.Name).WithHint("take it out of groups")
+		return errs.New(errs.Invalid, "cannot remove group %s: its number is 0", now.Name).WithHint("remove it from groups")
 	}
 	if err := g.run(ctx, "groupdel", name); err != nil {
 		return fmt.Errorf("cannot remove group %s: %w", name, err)

@@ -25,7 +25,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
 	}
-	return converge.Diff{Text: was[0].Path + ": no locale is listed any more: that of before comes back"}, nil
+	return converge.Diff{Text: was[0].Path + ": no locale is listed any more: the original is restored"}, nil
 }
 
 // Apply implements converge.Resource.

@@ -130,7 +130,7 @@ func (m *module) Apply(ctx context.Context) error {
 			verb = "unload"
 		}
 		return errs.New(errs.Unavailable, "cannot %s kernel module %s: %w", verb, m.want.Name, err).
-			WithHint("see that the running kernel %s has the module, and dmesg on the machine", m.release())
+			WithHint("check that the running kernel %s has the module, and see dmesg on the machine", m.release())
 	}
 	return nil
 }

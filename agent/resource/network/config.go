@@ -225,7 +225,7 @@ func (c change) apply(conn *rtnl.Conn, link int) error {
 	}
 	for _, r := range c.newRoutes {
 		if err := conn.AddRoute(r.on(link)); err != nil {
-			return errs.New(errs.Conflict, "%w", err).WithHint("see that %s is a neighbour on the machine's own interface, and no other route to %s has metric %d", r.Via, r.To, r.Metric)
+			return errs.New(errs.Conflict, "%w", err).WithHint("check that %s is a neighbour on the machine's own interface, and no other route to %s has metric %d", r.Via, r.To, r.Metric)
 		}
 	}
 	return nil

@@ -153,7 +153,7 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 		diffs = append(diffs, s.before.File+": exists, wanted absent")
 	}
 	if len(strings.Join(diffs, "")) == 0 && !s.noted(n.want) {
-		diffs = append(diffs, "what was added to the interface is not noted")
+		diffs = append(diffs, "the additions to the interface are not recorded")
 	}
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
 }

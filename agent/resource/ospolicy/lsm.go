@@ -69,7 +69,7 @@ func (s *selinux) read() (running, configured, text string, err error) {
 		if s.mode == "disabled" && enforce == "" {
 			return "disabled", "disabled", "", nil
 		}
-		return "", "", "", errs.New(errs.Unsupported, "cannot make SELinux %s: the system has none", s.mode).WithHint("take osPolicy.selinux out, or use an operating system that has it")
+		return "", "", "", errs.New(errs.Unsupported, "cannot make SELinux %s: the system has none", s.mode).WithHint("remove osPolicy.selinux, or use an operating system that has it")
 	}
 	if err != nil {
 		return "", "", "", err

@@ -90,7 +90,7 @@ func (p *packages) diff(in *installed, notes *noted) *change {
 		}
 	}
 	if len(notes.Kept) > 0 {
-		c.lines = append(c.lines, "a transaction may have ended the holds of "+strings.Join(notes.Kept, ", "))
+		c.lines = append(c.lines, "a transaction may have released the holds on "+strings.Join(notes.Kept, ", "))
 	}
 	c.lines = append(c.lines, in.leftovers...)
 	return c

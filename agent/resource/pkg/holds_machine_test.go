@@ -80,7 +80,7 @@ func TestHoldsOutliveChanges(t *testing.T) {
 	h.Commands = commands
 	expect("killed", "needed 1 hold", "own 1 install", "theirs 1 install")
 	next := wanted("1", "1")
-	if d, err := next.Check(t.Context()); err != nil || !strings.Contains(d.Text, "ended the holds of needed, own, theirs") {
+	if d, err := next.Check(t.Context()); err != nil || !strings.Contains(d.Text, "released the holds on needed, own, theirs") {
 		t.Errorf("%q, %v", d.Text, err)
 	}
 	if err := next.Apply(t.Context()); err != nil {

@@ -75,7 +75,7 @@ func (a *archives) Apply(ctx context.Context) error {
 		return err
 	}
 	if why == last.Refusal && time.Since(last.At) < askAgain {
-		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("apt is asked again within %s; ask it yourself with: apt-get update", askAgain)
+		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("the agent retries within %s; to try now, run: apt-get update", askAgain)
 	}
 	err = packager.Update(ctx, a.host, trialTimeout)
 	if still, _, err2 := a.open(); err2 == nil && still == "" {

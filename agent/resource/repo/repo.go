@@ -242,7 +242,7 @@ func (r *sources) foreign() error {
 		case err != nil:
 			return err
 		case !strings.HasPrefix(string(content), header):
-			return errs.New(errs.Conflict, "cannot write %s: it is not of repository %s, but of the system or somebody else", path, repo.Name).
+			return errs.New(errs.Conflict, "cannot write %s: the agent did not create it for repository %s", path, repo.Name).
 				WithHint("give the repository another name, or remove the file")
 		}
 	}

@@ -152,7 +152,7 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 		diffs = append(diffs, d)
 	}
 	if p.relink {
-		diffs = append(diffs, confPath+": leads around systemd-resolved, wanted a link to "+stubLink)
+		diffs = append(diffs, confPath+": bypasses systemd-resolved, wanted a link to "+stubLink)
 	}
 	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale)...)}, nil
 }

@@ -334,7 +334,7 @@ func (s *service) Apply(ctx context.Context) error {
 			return err
 		}
 		if masked(u) {
-			return errs.New(errs.Conflict, "cannot start %s: its package masks it: give the whole unit as its content, or take it out of services", s.want.Name)
+			return errs.New(errs.Conflict, "cannot start %s: its package masks it: give the whole unit as its content, or remove it from services", s.want.Name)
 		}
 	}
 	if host.IsTemplate(s.want.Name) {

@@ -114,7 +114,7 @@ func (c *certificates) due(in *issued, keys []hostKey) string {
 	case slices.ContainsFunc(keys, func(k hostKey) bool { return in.Certs[k.line] == "" }):
 		return "a host key has no certificate"
 	case in.Subject != c.subject:
-		return "host certificates are of other names or of another authority"
+		return "host certificates have other names or another authority"
 	case !time.Now().Before(in.RenewAt):
 		return "host certificates are due for renewal"
 	}

@@ -65,7 +65,7 @@ func newConfig(s *desired.State, h *host.Host) *config {
 	for name, value := range ssh.Settings {
 		switch strings.ToLower(name) {
 		case "match":
-			c.broken = errs.New(errs.Invalid, "cannot configure sshd: Match is no setting, but the beginning of a block").
+			c.broken = errs.New(errs.Invalid, "cannot configure sshd: Match starts a block and is not a setting").
 				WithHint("write a file of its own below /etc/ssh/sshd_config.d, after %s", dropInPath)
 		case "port":
 			n, err := strconv.ParseUint(value, 10, 16)

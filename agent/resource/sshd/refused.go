@@ -152,7 +152,7 @@ func (s *settings) Apply(ctx context.Context) error {
 		return err
 	}
 	if text := s.text(list); text != "" {
-		return errs.New(errs.Invalid, "sshd refuses a setting, and has all others: %s: correct ssh.settings", text)
+		return errs.New(errs.Invalid, "sshd refuses a setting; all others are applied: %s: correct ssh.settings", text)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (s *settings) Apply(ctx context.Context) error {
 // test has sshd read its whole configuration.
 func (c *config) test(ctx context.Context) error {
 	if _, err := command.Run(ctx, c.host, host.Command{Path: "sshd", Args: []string{"-t"}, Timeout: testTimeout}); err != nil {
-		return errs.New(errs.Invalid, "cannot configure sshd: it refuses the configuration, which was taken back: %w", err).
+		return errs.New(errs.Invalid, "cannot configure sshd: it refuses the configuration, which was rolled back: %w", err).
 			WithHint("correct ssh.settings in the manifest")
 	}
 	return nil

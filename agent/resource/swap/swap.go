@@ -70,7 +70,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 func active(h *host.Host) (map[string]int64, error) {
 	b, err := conffile.Read(h, "/proc/swaps", maxTable)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot read what is swapped to: %w", err)
+		return nil, fmt.Errorf("cannot list the swap areas: %w", err)
 	}
 	list := make(map[string]int64)
 	for line := range strings.Lines(string(b)) {
@@ -153,7 +153,7 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 }
 
 func (s *swap) occupied() error {
-	return errs.New(errs.Conflict, "cannot make swap file %s: there is something else", s.path).WithHint("remove it, or give swap another path")
+	return errs.New(errs.Conflict, "cannot make swap file %s: another kind of file is in the way", s.path).WithHint("remove it, or give swap another path")
 }
 
 // Apply implements converge.Resource.
@@ -249,7 +249,7 @@ func (s *swap) remake(ctx context.Context) error {
 
 func off(ctx context.Context, h *host.Host, path string) error {
 	if _, err := command.Run(ctx, h, host.Command{Path: "swapoff", Args: []string{path}, Timeout: swapoffTimeout}); err != nil {
-		return errs.New(errs.Unavailable, "cannot stop swapping to %s: %w", path, err).WithHint("see whether the machine has the memory for what is swapped")
+		return errs.New(errs.Unavailable, "cannot stop swapping to %s: %w", path, err).WithHint("check that the machine has enough free memory for the swapped pages")
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func (g *gone) Check(context.Context) (converge.Diff, error) {
 	}
 	text := "account " + g.name + " is not listed any more: "
 	if !known.Added {
-		return converge.Diff{Text: text + "its shell, home and first group are those of before again"}, nil
+		return converge.Diff{Text: text + "its original shell, home and primary group are restored"}, nil
 	}
 	text += "it goes"
 	used, err := g.used(known.Home)
@@ -111,7 +111,7 @@ func (g *gone) Apply(ctx context.Context) error {
 	}
 	if unit != "" {
 		return errs.New(errs.Conflict, "cannot remove account %s, which is not listed any more: %s runs as it", g.name, unit).
-			WithHint("stop it, have it run as another account, or list the account under users again")
+			WithHint("stop it, run it as another account, or list the account under users again")
 	}
 	if err := remove(ctx, g.host, db, u); err != nil {
 		return err

@@ -96,7 +96,7 @@ func TestWhatWeChangedOfAnAccountComesBack(t *testing.T) {
 		m.write("etc/passwd", strings.ReplaceAll(m.read("etc/passwd"), "/bin/zsh", "/bin/sh"))
 		return host.Result{}, nil
 	})
-	if got := m.gone("bob"); got != "account bob is not listed any more: its shell, home and first group are those of before again" {
+	if got := m.gone("bob"); got != "account bob is not listed any more: its original shell, home and primary group are restored" {
 		t.Errorf("says %q", got)
 	}
 	if got := m.gone("bob"); got != "" || !strings.Contains(m.read("etc/passwd"), ":/bin/sh") {

@@ -113,7 +113,7 @@ func (m *memberships) Apply(ctx context.Context) error {
 		for _, g := range stale[user] {
 			_, err := command.Run(ctx, m.host, host.Command{Path: "gpasswd", Args: []string{"--delete", user, g}, Timeout: accountTimeout})
 			if err != nil {
-				return fmt.Errorf("cannot take account %s out of group %s: %w", user, g, err)
+				return fmt.Errorf("cannot remove account %s from group %s: %w", user, g, err)
 			}
 		}
 	}

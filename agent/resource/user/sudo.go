@@ -51,7 +51,7 @@ func sudoCommand(line string) (string, error) {
 	words := strings.Fields(line)
 	switch {
 	case len(words) == 0, !strings.HasPrefix(words[0], "/"):
-		return "", errs.New(errs.Invalid, "command %q is no absolute path", line)
+		return "", errs.New(errs.Invalid, "command %q is not an absolute path", line)
 	// A pattern, or a directory, would allow programs that nobody listed.
 	case strings.ContainsAny(words[0], `*?[]!\`), strings.HasSuffix(words[0], "/"):
 		return "", errs.New(errs.Invalid, "command %q does not name one program", line)
@@ -107,7 +107,7 @@ func (a *account) understood(ctx context.Context) error {
 		return nil
 	}
 	refuse := func(command, name string) error {
-		return errs.New(errs.Unsupported, "cannot give %s the right to sudo %q: %s %d.%d.%d, which this machine has, knows no such arguments", a.want.Name, command, name, major, minor, patch).
+		return errs.New(errs.Unsupported, "cannot give %s the right to sudo %q: %s %d.%d.%d, which this machine has, does not support such arguments", a.want.Name, command, name, major, minor, patch).
 			WithHint("list each command by itself, without *")
 	}
 	switch {
@@ -134,7 +134,7 @@ func (a *account) writeSudoers(ctx context.Context) error {
 		Path: "visudo", Args: []string{"-c", "-q", "-f", "/dev/stdin"}, Stdin: strings.NewReader(string(a.sudoers.Content)), Timeout: accountTimeout,
 	})
 	if err != nil {
-		return errs.New(errs.Conflict, "cannot give %s the right to sudo: %w", a.want.Name, err).WithHint("see that package sudo is installed")
+		return errs.New(errs.Conflict, "cannot give %s the right to sudo: %w", a.want.Name, err).WithHint("check that package sudo is installed")
 	}
 	return conffile.Apply(a.host, &a.sudoers)
 }

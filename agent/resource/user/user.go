@@ -142,7 +142,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 		return []string{"account is missing"}, nil
 	case a.want.Uid != 0 && u.UID != int(a.want.Uid):
 		return nil, errs.New(errs.Conflict, "cannot give account %s the number %d: it has %d", u.Name, a.want.Uid, u.UID).
-			WithHint("files carry the number: change it by usermod(8) by hand, or take uid out of the manifest")
+			WithHint("existing files use the uid: change it with usermod(8), or remove uid from the manifest")
 	}
 	var diffs []string
 	if shell := a.shell(known); shell != "" && u.Shell != shell {
@@ -345,7 +345,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 // remove removes an account, and leaves its home directory.
 func remove(ctx context.Context, h *host.Host, db *accounts.DB, u accounts.User) error {
 	if u.UID == 0 {
-		return errs.New(errs.Invalid, "cannot remove account %s: its number is 0", u.Name).WithHint("take it out of users")
+		return errs.New(errs.Invalid, "cannot remove account %s: its number is 0", u.Name).WithHint("remove it from users")
 	}
 	// Force: sessions that are open must not keep the account. But it also removes a group of the account's name that is the
 	// first one of another account (userdel(8)).

@@ -89,7 +89,7 @@ func configureDevice(link rtnl.Link, change deviceChange) error {
 func (c *config) compare(d *device, key *ecdh.PrivateKey, now time.Time) (change deviceChange, lines []string) {
 	if private := [keySize]byte(key.Bytes()); d.private != private {
 		change.private = &private
-		lines = append(lines, "private key: another one than the machine's")
+		lines = append(lines, "private key: differs from the machine's")
 	}
 	if d.port != c.port {
 		change.port = &c.port

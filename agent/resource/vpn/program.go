@@ -88,7 +88,7 @@ func (t *tunnel) keepProgram(ctx context.Context) error {
 func (t *tunnel) startProgram(ctx context.Context) error {
 	if t.programs == nil {
 		return errs.New(errs.Unsupported, "cannot make interface %s: the kernel has no WireGuard", Link).
-			WithHint("have the servers hold the program %q for this machine's architecture", program)
+			WithHint("install the program %q for this machine's architecture on the servers", program)
 	}
 	path, err := t.programs.Program(ctx, program)
 	if err != nil {

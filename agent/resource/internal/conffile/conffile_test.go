@@ -145,7 +145,7 @@ func TestSetRemembersAReloadThatFailed(t *testing.T) {
 	if err := s.Apply(func() error { return broken }); !errors.Is(err, broken) {
 		t.Fatalf("got %v", err)
 	}
-	if d, err := s.Check(); err != nil || !strings.Contains(d, "not taken up") {
+	if d, err := s.Check(); err != nil || !strings.Contains(d, "not in effect") {
 		t.Errorf("after a failed reload: %q, %v", d, err)
 	}
 	reloads := 0

@@ -28,7 +28,7 @@ func lookup(h *host.Host, name string) (dir *os.Root, base string, info fs.FileI
 		return dir, base, nil, nil
 	}
 	if err != nil {
-		return nil, "", nil, errors.Join(fmt.Errorf("cannot look at %s: %w", name, err), dir.Close())
+		return nil, "", nil, errors.Join(fmt.Errorf("cannot inspect %s: %w", name, err), dir.Close())
 	}
 	return dir, base, info, nil
 }
@@ -50,7 +50,7 @@ func CheckDir(h *host.Host, f *File) (string, error) {
 	case err != nil:
 		return "", err
 	case st.Mode&syscall.S_IFMT != syscall.S_IFDIR:
-		return "", errs.New(errs.Conflict, "cannot make directory %s: there is something else", f.Path)
+		return "", errs.New(errs.Conflict, "cannot make directory %s: another kind of file is in the way", f.Path)
 	}
 	var diffs []string
 	if own := f.owner(); int(st.Uid) != own.UID || int(st.Gid) != own.GID {
@@ -90,7 +90,7 @@ func ApplyDir(h *host.Host, f *File) error {
 	}
 	defer made.Close()
 	if opened, err := made.Stat("."); err != nil || !os.SameFile(named, opened) {
-		return errors.Join(errs.New(errs.Conflict, "cannot make directory %s: there is something else", f.Path), err)
+		return errors.Join(errs.New(errs.Conflict, "cannot make directory %s: another kind of file is in the way", f.Path), err)
 	}
 	own := f.owner()
 	if err := errors.Join(made.Chown(".", own.UID, own.GID), made.Chmod(".", f.dirMode())); err != nil {

@@ -98,7 +98,7 @@ func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return "", fmt.Errorf("cannot look at %s: no inode", f.Path)
+		return "", fmt.Errorf("cannot inspect %s: no inode", f.Path)
 	}
 	return compare(st, f, seen, func() ([]byte, error) { return read(dir, base, f.Path, maxRead) })
 }

@@ -49,7 +49,7 @@ func Keep(h *host.Host, name string) error {
 		}
 	}
 	if err := keep(h, dir, base, info, keptPath(name)); err != nil {
-		return fmt.Errorf("cannot keep what was at %s: %w", name, err)
+		return fmt.Errorf("cannot back up %s: %w", name, err)
 	}
 	return nil
 }
@@ -173,10 +173,10 @@ func Returns(h *host.Host, name string) string {
 	case err != nil:
 		return ""
 	case !isNothing(h, kept, &st):
-		return "what was there before comes back"
+		return "the original is restored"
 	}
 	if was, err := Save(h, kept); err != nil || was.Link == unknown {
-		return "it stays: what was there before is not known"
+		return "it stays: the original is unknown"
 	}
 	now, err := Stat(h, name)
 	switch {
@@ -184,7 +184,7 @@ func Returns(h *host.Host, name string) string {
 		return ""
 	case err == nil && now.Mode&syscall.S_IFMT == syscall.S_IFDIR:
 		if list, err := readDir(h, name); err != nil || len(list) > 0 {
-			return "it stays, with what is in it"
+			return "it stays, with its contents"
 		}
 	}
 	return "it goes"
@@ -203,7 +203,7 @@ func putBack(h *host.Host, name string) (bool, error) {
 	there := !isNothing(h, kept, &st)
 	if there {
 		if err := move(h, kept, name); err != nil {
-			return false, fmt.Errorf("cannot put back what was at %s: %w", name, err)
+			return false, fmt.Errorf("cannot restore %s: %w", name, err)
 		}
 	}
 	return there, Apply(h, &File{Path: kept, Absent: true})

@@ -39,7 +39,7 @@ func (s *Set) Check() (string, error) {
 		diffs = append(diffs, d)
 	}
 	if s.interrupted() {
-		diffs = append(diffs, "the last change of "+s.files[0].Path+" was not taken up yet")
+		diffs = append(diffs, "the last change of "+s.files[0].Path+" is not in effect yet")
 	}
 	return textdiff.Join(diffs...), nil
 }
@@ -149,7 +149,7 @@ func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
 		return *s, nil
 	}
-	return st, fmt.Errorf("cannot look at %s: no inode", name)
+	return st, fmt.Errorf("cannot inspect %s: no inode", name)
 }
 
 // IsLink reports whether a path is a symbolic link.

@@ -48,7 +48,7 @@ func (t *transport) do(ctx context.Context, req *http.Request) (*http.Response, 
 		next, err := resp.Location()
 		err = errors.Join(err, resp.Body.Close())
 		if err != nil {
-			return nil, fmt.Errorf("a redirection leads nowhere: %w", err)
+			return nil, fmt.Errorf("invalid redirect: %w", err)
 		}
 		if next.Scheme != "http" && next.Scheme != "https" || req.URL.Scheme == "https" && next.Scheme == "http" {
 			return nil, errs.New(errs.Denied, "a redirection leads to %s", Redacted(next.String()))

@@ -24,13 +24,13 @@ var failures = []struct {
 	means string
 	hint  string
 }{
-	{"Could not get lock", errs.Unavailable, "another program holds the package manager's lock", "it is tried again; see who holds it with: fuser -v /var/lib/dpkg/lock-frontend"},
-	{"was locked by another process", errs.Unavailable, "another program holds the package manager's lock", "it is tried again; see who holds it with: fuser -v /var/lib/dpkg/lock-frontend"},
+	{"Could not get lock", errs.Unavailable, "another program holds the package manager's lock", "the agent retries; find the holder with: fuser -v /var/lib/dpkg/lock-frontend"},
+	{"was locked by another process", errs.Unavailable, "another program holds the package manager's lock", "the agent retries; find the holder with: fuser -v /var/lib/dpkg/lock-frontend"},
 	{"No space left on device", errs.Exhausted, "the disk is full", "free some space"},
 	{"Unable to locate package", errs.NotFound, "a package is in no repository", "correct its name, or add the repository that has it"},
 	{"has no installation candidate", errs.NotFound, "a package is in no repository", "correct its name, or add the repository that has it"},
 	{"was not found", errs.NotFound, "a version is in no repository", "list the versions with: apt-cache policy PACKAGE"},
-	{"404  Not Found", errs.NotFound, "an archive no longer has a file of its lists", "it is tried again with fresh lists"},
+	{"404  Not Found", errs.NotFound, "an archive no longer has a file that its lists name", "the agent retries with fresh lists"},
 	{"Conflicting values set for option", errs.Conflict, "two sources read one archive in different ways", "correct one of them: apt reads none until then; see with: apt-get indextargets"},
 	{"does not have a Release file", errs.NotFound, "an archive has no such suite", "correct the source's address and suites"},
 	{misspelt, errs.NotFound, "an archive has no such component", "correct the source's components"},
@@ -57,7 +57,7 @@ var failures = []struct {
 	{"Failed to download metadata", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
 	{"Cannot download", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
 	{"Failed to obtain the transaction lock", errs.Unavailable, "another program holds the package manager's lock", "it is tried again"},
-	{"remove is disabled", errs.Conflict, "other packages would have to go", "see with: apt-get install -s PACKAGE"},
+	{"remove is disabled", errs.Conflict, "other packages would have to be removed", "see with: apt-get install -s PACKAGE"},
 	{"conflicting requests", errs.Conflict, "the packages' dependencies contradict each other", "see with: dnf install --assumeno PACKAGE"},
 	{"held broken packages", errs.Conflict, "the packages' dependencies contradict each other", "see with: apt-get install -s PACKAGE"},
 	{"unmet dependencies", errs.Conflict, "the packages' dependencies contradict each other", "see with: apt-get install -s PACKAGE"},

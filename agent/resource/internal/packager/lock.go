@@ -56,7 +56,7 @@ func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) 
 			tick.Stop()
 			by := holder(h, file, name)
 			file.Close()
-			return nil, errs.New(errs.Unavailable, "cannot lock the package manager within %s: %s", within, by).WithHint("it is tried again; wait for that program, or end it")
+			return nil, errs.New(errs.Unavailable, "cannot lock the package manager within %s: %s", within, by).WithHint("the agent retries; wait for that program, or stop it")
 		}
 	}
 }

@@ -32,5 +32,5 @@ func (r refused) Apply(context.Context) error { return Error(r.field) }
 // Error is what is said of a field that a machine with a shared kernel cannot have.
 func Error(field string) error {
 	return errs.New(errs.Unsupported, "cannot keep %s: the machine is a container and shares the kernel of its host", field).
-		WithHint("use provider qemu, or take %s out of the manifest", field)
+		WithHint("use provider qemu, or remove %s from the manifest", field)
 }

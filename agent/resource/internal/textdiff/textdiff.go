@@ -24,7 +24,7 @@ func Contents(path string, before, after []byte, secret bool) string {
 	case bytes.Equal(before, after):
 		return ""
 	case secret:
-		return fmt.Sprintf("%s: content differs (%d bytes, wanted %d); not shown, because not everybody may read it", path, len(before), len(after))
+		return fmt.Sprintf("%s: content differs (%d bytes, wanted %d); not shown, because the file is not world-readable", path, len(before), len(after))
 	case !text(before) || !text(after):
 		return fmt.Sprintf("%s: content differs (%d bytes, wanted %d); not text", path, len(before), len(after))
 	}

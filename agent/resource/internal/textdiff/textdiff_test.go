@@ -21,7 +21,7 @@ func TestContents(t *testing.T) {
 		{"changed line", "a\nb\nc\n", "a\nx\nc\n", false, "/f:\n-b\n+x"},
 		{"two places", "a\nb\nc\nd\n", "b\nc\nd\ne\n", false, "/f:\n-a\n+e"},
 		{"newline at the end", "a", "a\n", false, "/f:\n-a (no newline at end)\n+a"},
-		{"secret", "password=1\n", "password=2\n", true, "/f: content differs (11 bytes, wanted 11); not shown, because not everybody may read it"},
+		{"secret", "password=1\n", "password=2\n", true, "/f: content differs (11 bytes, wanted 11); not shown, because the file is not world-readable"},
 		{"binary", "\x00", "a\n", false, "/f: content differs (1 bytes, wanted 2); not text"},
 	} {
 		if got := textdiff.Contents("/f", []byte(c.before), []byte(c.after), c.secret); got != c.want {
