@@ -30,7 +30,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Where the agent keeps what, below the host's root.
+// Paths, relative to the host's root.
 const (
 	IdentityDir   = "/var/lib/provisionr-agent/identity"
 	CacheDir      = "/var/lib/provisionr-agent/cache"
@@ -41,14 +41,14 @@ const (
 	containerMark = "/run/systemd/container"
 )
 
-// Parts are what an agent is made of beside its connection. Tests exchange them.
+// Parts are the components of an agent that tests and simulations replace.
 type Parts struct {
-	// Resources that a desired state asks for. Required.
+	// Resources returns the resources of a desired state. Required.
 	Resources func(*desired.State, *host.Host) []converge.Resource
-	// Adopt is called at each start with the desired state that the machine had, or nil, before anything is made of it: it notes
-	// what an agent of an earlier release did not. Nil notes nothing.
+	// Adopt records what an agent of an earlier release changed without recording it. It is called at each start, before the first
+	// run, with the cached desired state or nil. Optional.
 	Adopt func(*desired.State, *host.Host) error
-	// Prover made with a function that returns the last finished run. Required.
+	// Prover creates the prover. Its argument returns the last finished run. Required.
 	Prover func(last func(context.Context) (*converge.Run, error)) (Prover, error)
 	// Stub is the machine's name service. Nil means none.
 	Stub Stub
@@ -60,28 +60,27 @@ type Parts struct {
 	Timers confirm.Timers
 	// ConfirmWithin is how long a change may take to be confirmed. Default: 30 s, which is the most.
 	ConfirmWithin time.Duration
-	// Watcher made with what it is to call. Nil means that only full checks find drift.
+	// Watcher creates the watcher with its callbacks. If nil, only full checks find drift.
 	Watcher func(touch func(...converge.Trigger), lost func()) (Watcher, error)
-	// Facts about the machine. Nil tells none.
+	// Facts collects facts about the machine. Optional.
 	Facts func(*host.Host) *agentv1.Facts
-	// Examine makes checks of the pool's owner on the machine with the desired state. Nil makes none.
+	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// Commands runs what operators ask for. Nil refuses all.
 	Commands link.Runner
-	// Settled is called after each run that changed something, which has read much that the next ones will not. Nil does
-	// nothing.
+	// Settled is called after each run that changed something, so that memory can be released. Optional.
 	Settled func()
 }
 
 // Stub is the machine's name service: package stub.
 type Stub interface {
-	// Set replaces what is answered.
+	// Set replaces the names that the stub answers.
 	Set(*desired.State) error
 	// Run serves until ctx ends, and returns nil then.
 	Run(context.Context) error
 }
 
-// Watcher tells when something of the desired state changes: package watch.
+// Watcher reports changes to what the agent manages. See package watch.
 type Watcher interface {
 	// Set replaces what is watched.
 	Set([]converge.Trigger)
@@ -101,7 +100,7 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Agent keeps one machine. Make it with New, run it with Run once.
+// Agent manages one machine. Create it with New and call Run once.
 type Agent struct {
 	config   Config
 	identity *identity.Identity
@@ -128,7 +127,7 @@ type Agent struct {
 	ending chan struct{}
 	// canary and confirming are the listeners on the machine's address.
 	canary, confirming *listener
-	// taking is held while a desired state is taken.
+	// taking serializes changes of the desired state.
 	taking sync.Mutex
 }
 
@@ -168,11 +167,11 @@ func New(c Config) (*Agent, error) {
 	return a, nil
 }
 
-// wire makes the parts that need each other.
+// wire creates the components that depend on each other.
 func (a *Agent) wire(boot string) (err error) {
 	c := a.config
 	a.link, err = link.New(link.Config{
-		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: c.Parts.Commands, Desired: a.take, Verify: a.verify, Ask: a.ask,
+		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: c.Parts.Commands, Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest,
 		Connected: a.connected, AgentVersion: c.Version, Program: c.Program, BootID: boot, Logger: c.Logger,
 	})
 	if err != nil {
@@ -185,7 +184,7 @@ func (a *Agent) wire(boot string) (err error) {
 			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirming.began(address) })
 		}
 	}
-	runner := converge.Config{Done: a.ran, Now: a.reporter.now, Prefetch: c.Host.Units.Prefetch, Logger: c.Logger}
+	runner := converge.Config{Done: a.handleRun, Now: a.reporter.now, Prefetch: c.Host.Units.Prefetch, Logger: c.Logger}
 	if c.Parts.Timers != nil {
 		if runner.Confirm, err = a.confirmer(boot); err != nil {
 			return err
@@ -205,15 +204,15 @@ func (a *Agent) wire(boot string) (err error) {
 	return err
 }
 
-// noCommands runs nothing for anybody.
+// noCommands refuses every command.
 type noCommands struct{}
 
 func (noCommands) Stream(context.Context, host.Command, io.Writer, io.Writer) (int, error) {
 	return 0, errs.New(errs.Unsupported, "cannot run commands on this machine: remote commands are not supported")
 }
 
-// bootID changes with each boot of the machine. A container has its host's in the kernel, so it gets one of its own, kept
-// where a boot clears it.
+// bootID returns an ID that changes with each boot. A container shares the kernel's ID with its host, so it gets a random one,
+// stored in /run.
 func bootID(h host.Host) (string, error) {
 	if err := h.MkdirAll(RunDir, 0o755); err != nil {
 		return "", errs.New(errs.Internal, "cannot make %s: %w", RunDir, err)
@@ -233,7 +232,7 @@ func bootID(h host.Host) (string, error) {
 	return id, nil
 }
 
-// Run keeps the machine until ctx ends; it returns nil then. It may be called once.
+// Run manages the machine until ctx ends, and then returns nil. It may be called once.
 func (a *Agent) Run(ctx context.Context) error {
 	defer func() {
 		if err := a.cache.Close(); err != nil {
@@ -253,13 +252,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if s != nil {
 		a.config.Logger.Info("converging from the cache", "generation", s.PoolGeneration)
-		a.take(s)
+		a.setDesired(s)
 	}
 	loop, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	context.AfterFunc(loop, func() { close(a.ending) })
 	var loops sync.WaitGroup
-	for _, run := range []func(context.Context) error{a.link.Run, a.runner.Run, a.proofs.run, a.watch, a.follow, a.serveNames, a.listen(a.canary), a.listen(a.confirming)} {
+	for _, run := range []func(context.Context) error{a.link.Run, a.runner.Run, a.proofs.run, a.watch, a.handleSessions, a.serveNames, a.listen(a.canary), a.listen(a.confirming)} {
 		loops.Go(func() {
 			if err := run(loop); err != nil {
 				cancel(err)
@@ -273,10 +272,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	return context.Cause(loop)
 }
 
-// take makes a desired state the machine's. The same one again, as after each reconnect, changes nothing; one with the
-// same hash, in which other members are ready, changes what names are answered, and one that begins or ends the machine's turn
-// what may be interrupted.
-func (a *Agent) take(s *desired.State) {
+// setDesired installs a desired state. Only a new hash causes a new plan. With the same hash, it only updates the ready members in DNS
+// answers and whether the machine has its turn.
+func (a *Agent) setDesired(s *desired.State) {
 	a.taking.Lock()
 	defer a.taking.Unlock()
 	if s.Machine.MachineId != a.identity.MachineID() {
@@ -302,64 +300,64 @@ func (a *Agent) take(s *desired.State) {
 	a.config.Logger.Info("new desired state", "generation", s.PoolGeneration)
 	a.canary.move(s.Machine)
 	a.confirming.move(s.Machine)
-	if err := a.plan(s); err != nil {
+	if err := a.setPlan(s); err != nil {
 		a.config.Logger.Error("cannot run the desired state", "error", err)
 		a.reporter.failed(err)
 	}
 }
 
-// plan has the runner keep what the desired state asks for. A panic becomes an error: it would end the agent at each start, for
-// the state is in the cache, before a server could send a better one.
-func (a *Agent) plan(s *desired.State) (err error) {
-	defer contain(&err)
+// setPlan passes the state's resources to the watcher and the runner. It turns a panic into an error, because the state is cached and
+// would crash the agent at every start, before a server could replace it.
+func (a *Agent) setPlan(s *desired.State) (err error) {
+	defer recoverAsError(&err)
 	resources := a.config.Parts.Resources(s, a.config.Host)
 	if a.watcher != nil {
-		// Before the first check, so that nothing happens between.
+		// Watch before the first check, so that no change is missed.
 		a.watcher.Set(converge.Triggers(resources))
 	}
 	return a.runner.Set(converge.Plan{Resources: resources, Epoch: s, Audit: s.Pool.GetAudit(), Wait: s.Wait})
 }
 
-// contain makes an error of a panic.
-func contain(err *error) {
+// contain, when deferred, turns a panic into an error.
+func recoverAsError(err *error) {
 	if p := recover(); p != nil {
 		*err = errs.New(errs.Internal, "defect: %v", p)
 	}
 }
 
-// connected follows the begin of each session, and its end, where there is no server.
+// connected is called with the server's address when a session starts, and with "" when it ends.
 func (a *Agent) connected(server string) {
 	a.status.connected(server)
 	if server == "" {
 		return
 	}
 	a.reporter.connected()
-	a.learn(true)
+	a.reportFacts(true)
 	select {
 	case a.linked <- struct{}{}:
 	default:
 	}
 }
 
-// learn reports the facts where they are new, or anyway.
-func (a *Agent) learn(anyway bool) {
+// reportFacts reports the machine's facts if they have changed, or if anyway is set.
+func (a *Agent) reportFacts(anyway bool) {
 	if a.config.Parts.Facts != nil {
 		a.reporter.learned(a.config.Parts.Facts(a.config.Host), anyway)
 	}
 }
 
-// ran follows each run.
-func (a *Agent) ran(r converge.Report) {
+// handleRun reports a finished run and schedules proofs.
+func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
-	a.status.ran(r)
+	a.status.recordRun(r)
 	a.reporter.done(r)
 	if len(r.Changes) > 0 || r.Run.Checked == len(r.Run.Outcomes) {
-		a.learn(false)
+		a.reportFacts(false)
 	}
-	if wait := a.settling.ran(r); wait > 0 {
-		time.AfterFunc(wait, a.proofs.again)
+	if wait := a.settling.recordRun(r); wait > 0 {
+		time.AfterFunc(wait, a.proofs.requestRound)
 	}
-	// What got right by itself is no change.
+	// A resource that recovered by itself is not listed in r.Changes.
 	recovered := before != nil && before.Err() != nil && r.Run.Err() == nil
 	if s, ok := r.Epoch.(*desired.State); ok && (r.First || recovered) && r.Run.Err() == nil {
 		if err := a.secrets.Prune(s); err != nil {
@@ -367,7 +365,7 @@ func (a *Agent) ran(r converge.Report) {
 		}
 	}
 	if r.First || recovered || len(r.Changes) > 0 {
-		a.proofs.again()
+		a.proofs.requestRound()
 		if a.config.Parts.Settled != nil {
 			a.config.Parts.Settled()
 		}
@@ -379,7 +377,7 @@ func (a *Agent) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	a.status.proven(set)
 }
 
-// verify checks everything and proves it anew, for someone who asked.
+// verify runs a full check and all proofs, on request.
 func (a *Agent) verify(ctx context.Context) {
 	if a.state.Load() == nil {
 		return
@@ -390,7 +388,7 @@ func (a *Agent) verify(ctx context.Context) {
 	a.proofs.prove(ctx, true)
 }
 
-// serveNames runs the stub. Where it cannot serve it is tried again: the machine is kept right without it.
+// serveNames runs the DNS stub and restarts it after a failure. Convergence does not depend on it.
 func (a *Agent) serveNames(ctx context.Context) error {
 	if a.config.Parts.Stub == nil {
 		return nil

@@ -34,8 +34,8 @@ const (
 	rebootTarget = "reboot.target"
 )
 
-// ask does what a server wants.
-func (a *Agent) ask(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
+// handleRequest does what a server wants.
+func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
 	answer := &agentv1.Answer{}
 	var next func(context.Context) error
 	var err error
@@ -144,7 +144,7 @@ func reach(ctx context.Context, address string, port uint32) *agentv1.Reach {
 }
 
 func (a *Agent) check(ctx context.Context, s *desired.State) (run *converge.Run, err error) {
-	defer contain(&err)
+	defer recoverAsError(&err)
 	return converge.Check(ctx, a.config.Parts.Resources(s, a.config.Host), a.config.Host.Units.Prefetch)
 }
 

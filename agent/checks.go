@@ -11,14 +11,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// checkedEvery is the time between rounds of the pool's checks while all hold: a service that hangs tells nobody.
+// checkedEvery is the interval of health checks while all pass. They must be polled, because a hung service raises no event.
 const checkedEvery = 30 * time.Second
 
 // check makes the pool's checks, and reports whether all hold here. Where one does not, as on those that do not lead, it may soon.
 func (p *proofs) check(ctx context.Context) bool {
 	p.checking.Lock()
 	defer p.checking.Unlock()
-	s, at := p.begin()
+	s, at := p.stateToProve()
 	if s == nil || p.examine == nil || len(s.Pool.GetChecks())+len(p.checked.proofs) == 0 {
 		return true
 	}
@@ -45,7 +45,7 @@ func (p *proofs) check(ctx context.Context) bool {
 			proofs[i].Found = old
 		}
 	}
-	p.tell(&p.checked, set{proofs, at}, false)
+	p.publish(&p.checked, set{proofs, at}, false)
 	return all
 }
 

@@ -32,7 +32,7 @@ func TestSlowChecks(t *testing.T) {
 		state.Store(&desired.State{Hash: []byte("h"), Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Checks: []*agentv1.Check{{Name: "slow", Command: []string{"slow"}}}}})
 		began := time.Now()
 		var machine settling
-		changed := func() { machine.ran(converge.Report{Epoch: state.Load(), First: true, Run: &converge.Run{}}) }
+		changed := func() { machine.recordRun(converge.Report{Epoch: state.Load(), First: true, Run: &converge.Run{}}) }
 		changed()
 		p := newProofs(instant{}, state, machine.now)
 		p.last = func() *converge.Run { return nil }
@@ -45,10 +45,10 @@ func TestSlowChecks(t *testing.T) {
 			told = append(told, fmt.Sprintf("%s: %d proofs of %q", time.Since(began), len(set), hash))
 		}
 		go func() { _ = p.run(ctx) }()
-		p.again()
+		p.requestRound()
 		time.Sleep(15 * time.Second)
 		changed()
-		p.again()
+		p.requestRound()
 		time.Sleep(11 * time.Second)
 		cancel()
 		synctest.Wait()

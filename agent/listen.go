@@ -24,7 +24,7 @@ func newListener(name string, serve func(ctx context.Context, address, machineID
 	return &listener{name: name, serve: serve, moved: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// change tells those who wait.
+// change applies an update and wakes the waiters.
 func (l *listener) change(with func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,7 +33,7 @@ func (l *listener) change(with func()) {
 	l.changed = make(chan struct{})
 }
 
-// move has it listen on the address of the machine.
+// move switches the listener to the machine's address.
 func (l *listener) move(m *agentv1.MachineComponent) {
 	l.change(func() { l.machine = m })
 	select {

@@ -64,8 +64,8 @@ func newProofs(p Prover, state *atomic.Pointer[desired.State], settled func() mo
 	return &proofs{prover: p, state: state, settled: settled, wake: make(chan struct{}, 1), recheck: make(chan struct{}, 1)}
 }
 
-// again asks for a new set soon: something may have changed.
-func (p *proofs) again() {
+// requestRound asks for a new set soon: something may have changed.
+func (p *proofs) requestRound() {
 	for _, c := range []chan struct{}{p.wake, p.recheck} {
 		select {
 		case c <- struct{}{}:
@@ -74,8 +74,8 @@ func (p *proofs) again() {
 	}
 }
 
-// begin returns the desired state to prove, and the moment, without the hash of a state that the machine does not have yet.
-func (p *proofs) begin() (*desired.State, moment) {
+// stateToProve returns the desired state to prove, and the moment, without the hash of a state that the machine does not have yet.
+func (p *proofs) stateToProve() (*desired.State, moment) {
 	s, at := p.state.Load(), p.settled()
 	if s == nil || at.hash != string(s.Hash) {
 		at.hash = ""
@@ -83,15 +83,15 @@ func (p *proofs) begin() (*desired.State, moment) {
 	return s, at
 }
 
-// prove makes a set and reports whether all of it is proven; with no desired state there is nothing to prove. All has the checks
-// made too, and every proof told.
+// prove runs the proofs and reports whether all hold. Without a desired state it does nothing. If all is set, it also runs the
+// health checks and reports unchanged proofs.
 func (p *proofs) prove(ctx context.Context, all bool) bool {
 	if all {
 		p.check(ctx)
 	}
 	p.proving.Lock()
 	defer p.proving.Unlock()
-	s, at := p.begin()
+	s, at := p.stateToProve()
 	if s == nil {
 		return true
 	}
@@ -104,11 +104,11 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 		return false // cut short: it says nothing about the machine
 	}
 	asBefore(own, p.last())
-	return p.tell(&p.proven, set{append(own, peers...), at}, all)
+	return p.publish(&p.proven, set{append(own, peers...), at}, all)
 }
 
-// tell hands on the newest proofs, of which a part is new, and reports whether all of that is proven.
-func (p *proofs) tell(part *set, is set, all bool) bool {
+// publish replaces one part of the latest proofs, publishes them, and reports whether that part holds.
+func (p *proofs) publish(part *set, is set, all bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	*part = is

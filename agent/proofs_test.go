@@ -55,7 +55,7 @@ func TestProofsAreTriedAgain(t *testing.T) {
 			}
 			p.state.Store(&desired.State{})
 			go p.run(ctx)
-			p.again()
+			p.requestRound()
 			if late := (<-seen).Sub(prover.right); late > c.most || prover.sets > c.sets {
 				t.Errorf("right after %s: seen %s later, in %d sets", c.right, late, prover.sets)
 			}

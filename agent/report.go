@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// slow is how long a resource is worked at before the servers are told so.
+	// slow is how long an Apply runs before it is reported as progress.
 	slow = 500 * time.Millisecond
 	// maxSkew is how far the clock may be from the servers' before the report says so. It is far above what a proof of the
 	// clock allows: it is for clocks that break certificates.
 	maxSkew = 30 * time.Second
 )
 
-// reporter turns runs and proofs into reports. It tells only what changed.
+// reporter turns runs and proofs into reports, which contain only changes.
 type reporter struct {
 	version string
 	send    func(*agentv1.Report)
@@ -109,8 +109,7 @@ func (r *reporter) failed(err error) {
 	r.put(next, nil, nil)
 }
 
-// connected notes that a session began. The servers may know less than they acknowledged, as after a restore, so that the next
-// set of proofs is told whole.
+// connected makes the next report include all proofs, because the servers may have lost acknowledged ones in a restore.
 func (r *reporter) connected() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

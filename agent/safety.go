@@ -67,14 +67,14 @@ func (a *Agent) recover(ctx context.Context) {
 	}
 }
 
-// follow does what a session makes possible, and tells the servers of an upgrade that was taken back until they know.
-func (a *Agent) follow(ctx context.Context) error {
+// handleSessions does the work that needs a session, and reports a rolled-back upgrade until the servers acknowledge it.
+func (a *Agent) handleSessions(ctx context.Context) error {
 	var overdue <-chan time.Time
 	if a.upgrader != nil {
 		// Telling takes as long as the servers want: it must not keep the next upgrade from being ended.
 		var telling sync.WaitGroup
 		defer telling.Wait()
-		telling.Go(func() { a.tellFailed(ctx) })
+		telling.Go(func() { a.reportFailedUpgrade(ctx) })
 		if left, ok := a.upgrader.Left(); ok {
 			timer := time.NewTimer(left + watchdogSlack)
 			defer timer.Stop()
@@ -103,8 +103,8 @@ func (a *Agent) follow(ctx context.Context) error {
 	}
 }
 
-// tellFailed tells the servers of an upgrade that was taken back.
-func (a *Agent) tellFailed(ctx context.Context) {
+// reportFailedUpgrade reports a rolled-back upgrade to the servers.
+func (a *Agent) reportFailedUpgrade(ctx context.Context) {
 	why, at := a.upgrader.Failed()
 	if why == "" {
 		return
@@ -114,7 +114,7 @@ func (a *Agent) tellFailed(ctx context.Context) {
 	if a.outbox.Flush(ctx) != nil {
 		return
 	}
-	if err := a.upgrader.Told(); err != nil {
+	if err := a.upgrader.ClearFailed(); err != nil {
 		a.config.Logger.Warn("cannot forget the failed upgrade", "error", err)
 	}
 }
@@ -127,9 +127,8 @@ func (a *Agent) watch(ctx context.Context) error {
 	return a.watcher.Run(ctx)
 }
 
-// Undo takes back what is not confirmed on a machine: a change, an upgrade, or both where what is empty; or, with boot, an
-// upgrade that a boot has cut short. Watchdogs call it.
-// It reports what was undone.
+// Undo rolls back an unconfirmed "change" or "upgrade", or both if what is empty. With "boot", it rolls back an upgrade that a
+// reboot interrupted. Watchdogs call it. It returns what was undone.
 func Undo(ctx context.Context, h *host.Host, what string) (undone []string, err error) {
 	switch what {
 	case "", "change", "upgrade":

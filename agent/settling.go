@@ -31,8 +31,8 @@ type moment struct {
 	since time.Time
 }
 
-// ran notes a finished run, and returns after which time the machine will have settled; 0 means that nothing changes.
-func (s *settling) ran(r converge.Report) time.Duration {
+// recordRun notes a finished run, and returns after which time the machine will have settled; 0 means that nothing changes.
+func (s *settling) recordRun(r converge.Report) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if epoch, ok := r.Epoch.(*desired.State); ok {

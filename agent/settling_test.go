@@ -14,7 +14,7 @@ func TestServicesSettleFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s settling
 		run := func(resource string) time.Duration {
-			return s.ran(converge.Report{Epoch: &desired.State{Hash: []byte("h")}, Run: &converge.Run{
+			return s.recordRun(converge.Report{Epoch: &desired.State{Hash: []byte("h")}, Run: &converge.Run{
 				Outcomes: []converge.Outcome{{Resource: resource, Changed: true}},
 			}})
 		}

@@ -19,7 +19,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Status is what the agent tells people on the machine, in JSON in /run/provisionr-agent/status.json.
+// Status is the content of /run/provisionr-agent/status.json, for operators on the machine.
 type Status struct {
 	Version string `json:"version"`
 	Machine string `json:"machine"`
@@ -36,13 +36,13 @@ type Status struct {
 	Proofs []ProofStatus `json:"proofs,omitempty"`
 	// Drift are the last repairs, oldest first.
 	Drift []DriftStatus `json:"drift,omitempty"`
-	// Confirm tells of changes that could cut the machine off.
+	// Confirm describes changes that could cut the machine off.
 	Confirm confirm.Status `json:"confirm"`
-	// Events tells of the sources of events.
+	// Events describes the event sources.
 	Events []watch.Status `json:"events,omitempty"`
 }
 
-// maxDrift bounds the repairs that are told.
+// maxDrift bounds the number of repairs listed.
 const maxDrift = 20
 
 // DriftStatus is one repair of what was right before, or that something differs where it is only looked at.
@@ -54,7 +54,7 @@ type DriftStatus struct {
 	Audit    bool      `json:"audit,omitempty"`
 }
 
-// TurnStatus tells of changes that wait until the servers give the machine its turn.
+// TurnStatus describes changes that are waiting for the machine's turn.
 type TurnStatus struct {
 	Since time.Time `json:"since"`
 	// Interrupts is what the changes would interrupt, and why.
@@ -92,7 +92,7 @@ type ProofStatus struct {
 type statusFile struct {
 	host *host.Host
 	fail func(error)
-	// sources tells of the sources of events; nil where there are none.
+	// sources returns the status of the event sources. It may be nil.
 	sources func() []watch.Status
 
 	mu     sync.Mutex
@@ -128,7 +128,7 @@ func (f *statusFile) connected(server string) {
 	f.change(func(s *Status) { s.Server, s.Since = server, time.Now() })
 }
 
-func (f *statusFile) ran(r converge.Report) {
+func (f *statusFile) recordRun(r converge.Report) {
 	if len(r.Changes) == 0 && r.Run.Checked < len(r.Run.Outcomes) && r.Run.Err() == nil {
 		return // an event that meant nothing
 	}

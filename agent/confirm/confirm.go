@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// Port is the agent's own, which tells that the machine can be reached at all.
+	// Port is the agent's own port, used to test that the machine is reachable at all.
 	Port = port.Greeting
 	// Watchdog is the unit, without ending, that undoes a change; it does so after watchdogAfter. Making the change and having
 	// it confirmed take at most applyTimeout and confirmTimeout, which is less.
@@ -114,7 +114,7 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		return waits()
 	}
 	c.Listening(ctx)
-	before, err := c.ask(ctx, guard.Inbound)
+	before, err := c.probePorts(ctx, guard.Inbound)
 	if err != nil {
 		return fmt.Errorf("%w: %w", waits(), err)
 	}
@@ -141,7 +141,7 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		c.Logger.Error("change rolled back", "resource", p.Resource, "reason", missing)
 		return errors.Join(errs.New(errs.Conflict, "rolled back: %s", missing), c.abort(ctx, p, no))
 	}
-	if err := c.keep(ctx, p); err != nil {
+	if err := c.markConfirmed(ctx, p); err != nil {
 		return errors.Join(err, c.abort(ctx, p, nil))
 	}
 	return nil
@@ -182,8 +182,8 @@ func (c *Confirmer) arm(ctx context.Context, r converge.Guarded, guard converge.
 	return p, nil
 }
 
-// keep notes that the change is confirmed. The watchdog may have been quicker.
-func (c *Confirmer) keep(ctx context.Context, p *Pending) error {
+// markConfirmed notes that the change is confirmed. The watchdog may have been quicker.
+func (c *Confirmer) markConfirmed(ctx context.Context, p *Pending) error {
 	release, err := c.records.lock()
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (c *Confirmer) keep(ctx context.Context, p *Pending) error {
 	if now, err := c.records.pending(); err != nil || now == nil || now.Fingerprint != p.Fingerprint {
 		return errors.Join(errs.New(errs.Conflict, "rolled back: not confirmed within %s", watchdogAfter), err)
 	}
-	if err := c.records.judge(p, nil); err != nil {
+	if err := c.records.recordVerdict(p, nil); err != nil {
 		return err
 	}
 	c.Logger.Info("change confirmed", "resource", p.Resource)
@@ -222,7 +222,7 @@ func (c *Confirmer) abort(ctx context.Context, p *Pending, no *Rejected) error {
 	if no == nil {
 		err = c.Host.Remove(undoPath)
 	} else {
-		err = c.records.judge(p, no)
+		err = c.records.recordVerdict(p, no)
 	}
 	return errors.Join(err, c.disarm(ctx))
 }
@@ -235,8 +235,8 @@ func (c *Confirmer) disarm(ctx context.Context) error {
 	return nil
 }
 
-// ask returns who reaches which port now.
-func (c *Confirmer) ask(ctx context.Context, inbound []uint16) (map[uint16][]*agentv1.Reach, error) {
+// probePorts returns who reaches which port now.
+func (c *Confirmer) probePorts(ctx context.Context, inbound []uint16) (map[uint16][]*agentv1.Reach, error) {
 	ports := []uint32{Port}
 	for _, p := range inbound {
 		ports = append(ports, uint32(p))
@@ -269,7 +269,7 @@ func (c *Confirmer) greets(r *agentv1.Reach) bool {
 	return true
 }
 
-// required are the ports that were reached before, each with who did, but for those whom the resource keeps out on purpose.
+// required returns the ports that were reachable before and from where, except from sources that the change blocks on purpose.
 func (c *Confirmer) required(r converge.Guarded, before map[uint16][]*agentv1.Reach) map[uint16]*agentv1.Reach {
 	required := make(map[uint16]*agentv1.Reach)
 	admitter, chooses := r.(Admitter)
@@ -290,7 +290,7 @@ func (c *Confirmer) confirmed(ctx context.Context, required map[uint16]*agentv1.
 	defer cancel()
 	for {
 		missing = ""
-		now, err := c.ask(ctx, inbound)
+		now, err := c.probePorts(ctx, inbound)
 		if err != nil {
 			missing = "no server could be reached: " + err.Error()
 		}
@@ -312,7 +312,7 @@ func (c *Confirmer) confirmed(ctx context.Context, required map[uint16]*agentv1.
 	}
 }
 
-// Status is what people are told.
+// Status is the state of confirmations, as shown to operators.
 type Status struct {
 	// Pending is the resource whose change waits to be confirmed.
 	Pending   string              `json:"pending,omitempty"`

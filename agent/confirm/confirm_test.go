@@ -263,7 +263,7 @@ func TestWhomTheRulesKeepOutNeedNotConfirm(t *testing.T) {
 				return admitted || port != 8080 || source.String() != "10.0.0.1"
 			}
 			c := w.confirmer()
-			before, err := c.ask(t.Context(), []uint16{22, 8080})
+			before, err := c.probePorts(t.Context(), []uint16{22, 8080})
 			must(t, err)
 			got := c.required(choosy{change{w, "open"}}, before)
 			if (got[8080] != nil) != admitted || got[22] == nil || got[Port] == nil {
@@ -338,7 +338,7 @@ func TestWatchdogIsQuicker(t *testing.T) {
 		if err != nil || undone == nil {
 			t.Fatal(undone, err)
 		}
-		if err := c.keep(t.Context(), p); err == nil || !strings.Contains(err.Error(), "rolled back") {
+		if err := c.markConfirmed(t.Context(), p); err == nil || !strings.Contains(err.Error(), "rolled back") {
 			t.Errorf("keep: %v", err)
 		}
 		if err := c.Apply(t.Context(), change{w, "open"}); err == nil || !strings.Contains(err.Error(), "not confirmed in time") {
@@ -354,7 +354,7 @@ func TestConfirmedIsNotUndone(t *testing.T) {
 	p, err := c.arm(t.Context(), change{w, "closed"}, change{w, "closed"}.Guard())
 	must(t, err)
 	w.write("closed")
-	must(t, c.records.judge(p, nil))
+	must(t, c.records.recordVerdict(p, nil))
 	must(t, c.records.write(undoPath, p))
 	undone, err := Undo(t.Context(), &w.host, "late")
 	if undone != nil || err != nil || w.content() != "closed" {

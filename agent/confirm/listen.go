@@ -23,8 +23,8 @@ func Listen(ctx context.Context, address, machineID string, listening func()) er
 	return Greet(ctx, address, Port, machineID, listening)
 }
 
-// Greet serves a port of an address: each caller is told the machine's id. It returns nil when ctx ends, and calls listening
-// once it does listen. The address need not be up yet.
+// Greet answers every connection to a port with the machine's ID until ctx ends, and then returns nil. It calls listening once the
+// port is open. The address need not be up yet.
 func Greet(ctx context.Context, address string, port uint16, machineID string, listening func()) error {
 	lc := net.ListenConfig{Control: freeBind}
 	l, err := lc.Listen(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))

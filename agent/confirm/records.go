@@ -95,11 +95,11 @@ func (r records) write(name string, what any) error {
 	return r.host.WriteFile(name, data, host.Attributes{Mode: 0o600})
 }
 
-// judge notes a verdict about the pending change and ends it: what it was confirmed for is written first.
-func (r records) judge(p *Pending, rejected *Rejected) error {
+// recordVerdict notes a verdict about the pending change and ends it: what it was confirmed for is written first.
+func (r records) recordVerdict(p *Pending, rejected *Rejected) error {
 	v, err := r.verdicts()
 	if err != nil {
-		// A file that cannot be read must not keep a machine from coming back: all is confirmed anew.
+		// An unreadable file must not block recovery, so everything is confirmed again.
 		v = verdicts{Confirmed: make(map[string]string), Rejected: make(map[string]Rejected)}
 	}
 	if rejected == nil {

@@ -57,7 +57,7 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 		}
 		why += "; " + err.Error()
 	}
-	return p, r.judge(p, &Rejected{Fingerprint: p.Fingerprint, Why: why, Until: time.Now().Add(pause)})
+	return p, r.recordVerdict(p, &Rejected{Fingerprint: p.Fingerprint, Why: why, Until: time.Now().Add(pause)})
 }
 
 // back restores files, then runs commands, each whatever became of the one before.

@@ -19,46 +19,43 @@ type Ordered interface {
 	After() []string
 }
 
-// Protecting is implemented by resources that keep others out, which must go on although something before them fails.
+// Protecting is implemented by resources that secure the machine, and so must be applied even if a predecessor fails.
 type Protecting interface {
 	Ordered
-	// Regardless returns what of After comes first, but does not hold this one back when it fails.
+	// Regardless returns the entries of After whose failure does not block this resource.
 	Regardless() []string
 }
 
-// Interrupting is implemented by resources whose Apply may take out of service something that works now.
+// Interrupting is implemented by resources whose Apply may interrupt a running service.
 type Interrupting interface {
-	// Interrupts returns what Apply would interrupt now and why, in words of an operator, as "restart zookeeper.service:
-	// /etc/zookeeper/conf/zoo.cfg changes". Empty means nothing. It is called only after Check found a difference, and changes
-	// nothing.
+	// Interrupts describes what Apply would interrupt and why, such as "restart zookeeper.service: /etc/zookeeper/conf/zoo.cfg
+	// changes", or returns "". It is called only after Check found a difference, and changes nothing.
 	Interrupts(ctx context.Context) (string, error)
 }
 
-// Divisible is implemented by resources of which a part can go on while the rest waits for the machine's turn.
+// Divisible is implemented by resources that can apply part of a change while the rest waits for the machine's turn.
 type Divisible interface {
 	Interrupting
-	// ApplyRest applies what interrupts nothing, if there is such a part. While the machine waits it is called before Interrupts,
-	// which then tells of what is left.
+	// ApplyRest applies the part that interrupts nothing, if any. It is called before Interrupts while the machine waits.
 	ApplyRest(ctx context.Context) error
 }
 
-// Newcomer is implemented by resources that may bring something new into service. What is new comes with the whole change: it
-// waits for all before it that waits. What served before, and is down, does not.
+// Newcomer is implemented by resources that may start a new service. A new service waits as long as any predecessor waits, so that
+// it starts with the complete change. An existing service that is down does not wait.
 type Newcomer interface {
 	New(ctx context.Context) (bool, error)
 }
 
-// UnitReader is implemented by resources whose Check looks at units of systemd. Those of all that a run checks are asked for at
-// once, before its first check.
+// UnitReader is implemented by resources whose Check reads systemd units. A run fetches all of them in one query.
 type UnitReader interface {
 	Units() []string
 }
 
-// Prefetch asks for units that are looked at in a moment, and forgets those of the call before, as host.Units has it.
+// Prefetch is the method of that name in host.Units.
 type Prefetch func(units ...string)
 
-// Triggered is implemented by resources whose drift the kernel or systemd can tell: the runner checks a resource anew within
-// a moment of each event. What no event tells is found by the full check.
+// Triggered is implemented by resources whose drift raises events. The runner checks the resource shortly after each event. The
+// periodic full check finds all other drift.
 type Triggered interface {
 	Triggers() []Trigger
 }
@@ -87,20 +84,20 @@ type Trigger struct {
 type Guarded interface {
 	Resource
 	Guard() Guard
-	// Undo returns how to get back what is there now. It is called before Apply and changes nothing.
+	// Undo describes how to restore the current state. It is called before Apply and changes nothing.
 	Undo(ctx context.Context) (Undo, error)
 }
 
 // Guard says what confirms a change.
 type Guard struct {
-	// Fingerprint identifies what is desired: one that was confirmed before may be applied again without asking anybody.
+	// Fingerprint identifies the desired configuration. One that was confirmed before needs no new confirmation.
 	Fingerprint string
-	// Inbound are TCP ports that must be reached from outside after the change, beside the fresh connection to a server.
+	// Inbound lists the TCP ports that must be reachable after the change. A new connection to a server is always required.
 	Inbound []uint16
 }
 
-// Undo brings back what was there before a change. It is kept on disk until the change is confirmed, so that it outlives the
-// agent and a boot. Files are put back first, then the commands are run in order, each whatever became of the one before.
+// Undo restores the state before a change. It stays on disk until the change is confirmed, so it survives a crash or reboot. Files
+// are restored first. Then all commands run in order, even if one fails.
 type Undo struct {
 	Files    []SavedFile `json:"files,omitempty"`
 	Commands [][]string  `json:"commands,omitempty"`
@@ -111,7 +108,7 @@ type SavedFile struct {
 	Path    string `json:"path"`
 	Absent  bool   `json:"absent,omitempty"`
 	Content []byte `json:"content,omitempty"`
-	// Link is the target of a symbolic link, which the file then was.
+	// Link is the target, if the file was a symbolic link.
 	Link string `json:"link,omitempty"`
 	Mode uint32 `json:"mode,omitempty"`
 	UID  int    `json:"uid,omitempty"`

@@ -20,7 +20,7 @@ const (
 	maxDiff      = 4 << 10
 )
 
-// Outcome is what is known of one resource.
+// Outcome is the result for one resource.
 type Outcome struct {
 	Resource string
 	// Diff is what the first check found; empty where all was as desired.
@@ -29,7 +29,7 @@ type Outcome struct {
 	Changed bool
 	// Drift says that the resource had been right before under the same desired state.
 	Drift bool
-	// Interrupts says what the change would interrupt, where that was asked for: by Check, and while the machine waits for its turn.
+	// Interrupts describes what the change would interrupt. It is set only by Check and while the machine waits for its turn.
 	Interrupts string
 	// Err says why the resource is not as desired, or not known to be.
 	Err error
@@ -38,8 +38,7 @@ type Outcome struct {
 // Run is a finished run.
 type Run struct {
 	Started, Ended time.Time
-	// Outcomes of all resources in order. Those that the run did not look at have the outcome of an earlier run, without its
-	// Changed and Drift.
+	// Outcomes has every resource, in order. A skipped resource keeps its previous outcome, with Changed and Drift cleared.
 	Outcomes []Outcome
 	// Checked is how many resources the run looked at.
 	Checked int
@@ -71,7 +70,7 @@ var (
 	ErrAudit = errors.New("differs; not changed in audit mode")
 )
 
-// blockedError is that of a resource that was not tried because one before it failed. It tells why that did.
+// blockedError is the error of a resource that was skipped because a predecessor failed.
 type blockedError struct {
 	by  string
 	why error
@@ -82,7 +81,7 @@ func (e *blockedError) Error() string {
 	return fmt.Sprintf("waits for %s, which failed: %s", e.by, why)
 }
 
-// blocked returns the error of what comes after a resource that failed, or that was held back by another one itself.
+// blocked returns the error for a successor of a failed resource. It names the first failure in the chain.
 func blocked(by *Outcome) error {
 	if first, ok := errors.AsType[*blockedError](by.Err); ok {
 		return first
@@ -90,18 +89,18 @@ func blocked(by *Outcome) error {
 	return &blockedError{by.Resource, by.Err}
 }
 
-// worker goes through resources. The zero value only checks.
+// worker checks and applies resources. The zero value only checks.
 type worker struct {
 	apply bool
 	audit bool
-	// wait holds back what would interrupt something.
+	// wait defers changes that would interrupt a service.
 	wait bool
 	now  func(resource string)
-	// confirm applies what is guarded.
+	// confirm applies Guarded resources.
 	confirm Confirmer
-	// prefetch asks for the units that checks look at. Nil has each ask for itself.
+	// prefetch may be nil.
 	prefetch Prefetch
-	// began is told when the last check of a resource begins: what happened before that, the check has seen.
+	// began is called before each check, which covers all events up to that moment.
 	began func(i int)
 }
 
@@ -109,22 +108,22 @@ type worker struct {
 type pass struct {
 	*plan
 	run *Run
-	// picked are looked at; nil means all.
+	// picked selects the resources to check; nil selects all.
 	picked []bool
-	// moved are resources that changed, or got right, in this pass.
+	// moved marks resources that changed or recovered in this pass.
 	moved []bool
-	// looked are those that the pass has an outcome for.
+	// looked marks resources that this pass checked.
 	looked []bool
-	// failed and waits are those that are not as desired.
+	// failed and waits mark resources that failed or are waiting for a turn.
 	failed, waits []bool
 }
 
-// run goes through the picked resources, and those that come after one that changed, in order.
+// run converges, in order, the picked resources and the successors of any that change.
 func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool) {
 	n := len(p.resources)
 	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, 0, n)}
 	s := &pass{plan: p, run: run, picked: picked, moved: make([]bool, n), looked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n)}
-	s.reconsider()
+	s.pickWaitingPredecessors()
 	if w.prefetch != nil {
 		w.prefetch(s.units()...)
 		defer w.prefetch()
@@ -135,7 +134,7 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 		}
 		o := p.last[i]
 		if s.due(i) {
-			o = w.look(ctx, s, i)
+			o = w.convergeUnlessBlocked(ctx, s, i)
 			s.looked[i] = true
 			run.Checked++
 		} else {
@@ -152,28 +151,28 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 	return run, s.looked
 }
 
-// look settles one resource, unless it is held back by one before it.
-func (w *worker) look(ctx context.Context, s *pass, i int) Outcome {
+// convergeUnlessBlocked converges one resource, unless a predecessor blocks it.
+func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outcome {
 	r, last, o := s.resources[i], &s.last[i], Outcome{Resource: s.graph.names[i]}
 	held := func(why error) {
-		// Its check may fail for the want of what is before it.
+		// The check may fail only because the predecessor is missing.
 		if diff, err := w.check(ctx, i, r); err != nil || !diff.Empty() {
 			o.Diff, o.Err = bounded(diff.Text), why
 		}
 	}
 	if cause := firstOf(s.graph.needs[i], s.failed); cause >= 0 && w.apply {
 		held(blocked(&s.run.Outcomes[cause]))
-	} else if with := s.joins(ctx, i); with >= 0 {
+	} else if with := s.waitsWith(ctx, i); with >= 0 {
 		held(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
 	} else {
-		w.settle(ctx, i, r, &o)
-		s.excuse(i, &o)
+		w.checkAndApply(ctx, i, r, &o)
+		s.waitIfMissing(i, &o)
 	}
 	s.moved[i] = o.Changed || o.Err == nil && last.Err != nil || o.Waits() && o.Diff != last.Diff
 	return o
 }
 
-// units are those that the picked resources look at, in their order.
+// units returns the systemd units that the picked resources read, in order.
 func (s *pass) units() []string {
 	var all []string
 	for i, r := range s.resources {
@@ -184,7 +183,7 @@ func (s *pass) units() []string {
 	return all
 }
 
-// due reports whether a resource is looked at: it was picked, or one before it is not what it was.
+// due reports whether a resource was picked or has a predecessor that changed.
 func (s *pass) due(i int) bool {
 	if s.picked == nil || s.picked[i] {
 		return true
@@ -207,8 +206,8 @@ func firstOf(indices []int, set []bool) int {
 	return -1
 }
 
-// settle checks, applies and checks again.
-func (w *worker) settle(ctx context.Context, i int, r Resource, o *Outcome) {
+// checkAndApply checks, applies and checks again.
+func (w *worker) checkAndApply(ctx context.Context, i int, r Resource, o *Outcome) {
 	diff, err := w.check(ctx, i, r)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot check: %w", err)
@@ -231,7 +230,7 @@ func (w *worker) settle(ctx context.Context, i int, r Resource, o *Outcome) {
 	if w.wait && w.hold(ctx, i, r, o) {
 		return
 	}
-	w.begin(o)
+	w.beforeApply(o)
 	apply := r.Apply
 	if guarded, ok := r.(Guarded); ok && w.confirm != nil {
 		apply = func(ctx context.Context) error { return w.confirm.Apply(ctx, guarded) }
@@ -250,8 +249,8 @@ func (w *worker) settle(ctx context.Context, i int, r Resource, o *Outcome) {
 	}
 }
 
-// begin is called before a change.
-func (w *worker) begin(o *Outcome) {
+// beforeApply is called before a change.
+func (w *worker) beforeApply(o *Outcome) {
 	if w.prefetch != nil {
 		w.prefetch() // what was asked before a change says nothing after it
 	}
@@ -269,7 +268,7 @@ func (w *worker) check(ctx context.Context, i int, r Resource) (diff Diff, err e
 	return diff, err
 }
 
-// guard bounds a call in time and turns a panic of one resource into its error: the others must go on being kept right.
+// guard calls f with a timeout and turns a panic into an error, so that one resource cannot stop the others.
 func guard(ctx context.Context, timeout time.Duration, f func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("not done within %s", timeout))
 	defer cancel()

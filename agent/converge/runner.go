@@ -15,7 +15,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Confirmer applies what can cut the machine off, and has it confirmed or undone.
+// Confirmer applies a change that could cut the machine off, and undoes it unless it is confirmed.
 type Confirmer interface {
 	Apply(ctx context.Context, r Guarded) error
 }
@@ -30,9 +30,9 @@ type Config struct {
 	Done func(Report)
 	// Now is called with the name of a resource when its Apply starts. Default: nothing.
 	Now func(resource string)
-	// Confirm applies guarded resources. Default: as all others.
+	// Confirm applies Guarded resources. Default: they are applied without confirmation.
 	Confirm Confirmer
-	// Prefetch asks for the units that a run looks at. Default: each check asks for itself.
+	// Prefetch fetches the units that a run reads. Default: each check queries systemd itself.
 	Prefetch Prefetch
 	// Logger of changes and failures. Required.
 	Logger *slog.Logger
@@ -43,20 +43,20 @@ type Plan struct {
 	Resources []Resource
 	// Epoch stands for the desired state; it comes back in Report.
 	Epoch any
-	// Audit has differences reported and nothing applied.
+	// Audit reports differences without applying them.
 	Audit bool
-	// Wait is what [Runner.Hold] changes: it holds back what would interrupt something.
+	// Wait is the initial value for [Runner.Hold].
 	Wait bool
 }
 
-// Report is what a run tells.
+// Report describes a finished run.
 type Report struct {
 	// Epoch is that of the plan.
 	Epoch any
 	// First says that this was the first run of its epoch.
 	First bool
 	Run   *Run
-	// Changes that the run made, differences and failures that are new or differ from those of the run before.
+	// Changes lists what the run changed, and the differences and failures that are new since the previous run.
 	Changes []*agentv1.ResourceChange
 }
 
@@ -71,8 +71,8 @@ type Runner struct {
 	waiters []chan *Run
 }
 
-// plan is the resources of one desired state, in order. It is not changed once made, but for its history, which belongs to
-// the goroutine of Run, and its schedule and wait, which the Runner's lock guards.
+// plan holds the ordered resources of one desired state. Only three fields change: history, which Run's goroutine owns, and schedule
+// and wait, which the Runner's lock guards.
 type plan struct {
 	epoch     any
 	audit     bool
@@ -112,14 +112,13 @@ func New(c Config) (*Runner, error) {
 	return &Runner{config: c, wake: make(chan struct{}, 1)}, nil
 }
 
-// Set replaces the plan and has all of it checked at once; a run under way ends first. An error, as of Order, leaves the old
-// plan in place.
+// Set replaces the plan and starts a full check after any current run. On an error from Order, the old plan stays.
 func (r *Runner) Set(desired Plan) error {
 	p, err := newPlan(desired)
 	if err != nil {
 		return err
 	}
-	p.listen()
+	p.indexTriggers()
 	p.schedule.first, p.schedule.last = r.config.FirstRetry, r.config.LastRetry
 	r.mu.Lock()
 	r.plan = p
@@ -128,9 +127,8 @@ func (r *Runner) Set(desired Plan) error {
 	return nil
 }
 
-// Hold says whether the machine waits for its turn: what would interrupt something is then held back, and all else goes on. Once
-// it no longer waits, what was held back goes on at once. A run that is under way ends as it began: half of a change would be worse
-// than all of it.
+// Hold sets whether the machine is waiting for its turn. While it waits, changes that would interrupt a service are deferred; they
+// start as soon as the wait ends. A run in progress is not affected, since half a change is worse than a whole one.
 func (r *Runner) Hold(wait bool) {
 	r.mu.Lock()
 	freed := r.plan != nil && r.plan.wait && !wait
@@ -161,8 +159,8 @@ func newPlan(d Plan) (*plan, error) {
 	return p, nil
 }
 
-// listen finds out what events the resources want to hear of.
-func (p *plan) listen() {
+// indexTriggers maps each trigger to the resources that declare it.
+func (p *plan) indexTriggers() {
 	p.triggers = make(map[Trigger][]int)
 	for i, resource := range p.resources {
 		if triggered, ok := resource.(Triggered); ok {
@@ -173,7 +171,7 @@ func (p *plan) listen() {
 	}
 }
 
-// Triggers returns what the resources want to hear of, each once.
+// Triggers returns the resources' triggers without duplicates.
 func Triggers(resources []Resource) []Trigger {
 	var all []Trigger
 	seen := make(map[Trigger]bool)
@@ -192,8 +190,8 @@ func Triggers(resources []Resource) []Trigger {
 	return all
 }
 
-// Touch has the resources that declared one of the triggers checked within a moment. An event that one of our own changes
-// caused costs one more check at most: what came before the last check began, that check has seen.
+// Touch schedules a check of the resources that declare any of the triggers. Events caused by the agent's own changes cost at most
+// one extra check.
 func (r *Runner) Touch(triggers ...Trigger) {
 	now := time.Now()
 	touched := false
@@ -212,7 +210,7 @@ func (r *Runner) Touch(triggers ...Trigger) {
 	}
 }
 
-// Wake has all resources checked now, also those that failed.
+// Wake starts a check of all resources, including failed ones.
 func (r *Runner) Wake() {
 	r.mu.Lock()
 	r.full = true
@@ -220,7 +218,7 @@ func (r *Runner) Wake() {
 	r.signal()
 }
 
-// Missed has all resources checked soon, for events about them may have been lost. Those that failed wait for their own time.
+// Missed schedules a full check because events may have been lost. Failed resources keep their back-off.
 func (r *Runner) Missed() {
 	r.mu.Lock()
 	if r.plan != nil {
@@ -230,7 +228,7 @@ func (r *Runner) Missed() {
 	r.signal()
 }
 
-// Retry has what failed tried now.
+// Retry retries failed resources now.
 func (r *Runner) Retry() {
 	now := time.Now()
 	r.mu.Lock()
@@ -252,7 +250,7 @@ func (r *Runner) signal() {
 	}
 }
 
-// Now has all resources checked now and returns the run, which began after the call. With no resources set yet it waits.
+// Now starts a new full run and returns its result. If there is no plan yet, it waits for one.
 func (r *Runner) Now(ctx context.Context) (*Run, error) {
 	done := make(chan *Run, 1)
 	r.mu.Lock()
@@ -270,19 +268,19 @@ func (r *Runner) Now(ctx context.Context) (*Run, error) {
 	}
 }
 
-// round is what a run does.
+// round is the input of one run.
 type round struct {
 	*plan
-	// picked of the plan; nil means all.
+	// picked selects the resources to check; nil selects all.
 	picked []bool
-	// wait is the plan's when the run begins.
+	// wait is a copy of plan.wait from the start of the run.
 	wait bool
 	// waiters want a full run.
 	waiters []chan *Run
 }
 
-// begin returns what the next run does, or nil where nothing is due.
-func (r *Runner) begin(now time.Time) *round {
+// nextRound returns the next round, or nil if nothing is due.
+func (r *Runner) nextRound(now time.Time) *round {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.plan == nil {
@@ -315,14 +313,14 @@ func (r *Runner) Run(ctx context.Context) error {
 		case <-r.wake:
 		case <-timer.C:
 		}
-		if next := r.begin(time.Now()); next != nil {
+		if next := r.nextRound(time.Now()); next != nil {
 			p := next.plan
 			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, prefetch: r.config.Prefetch, began: func(i int) { r.began(p, i) }}
 			run, looked := w.run(ctx, p, next.picked)
 			if ctx.Err() != nil {
 				return nil // cut short: its errors say nothing about the machine
 			}
-			r.config.Done(r.conclude(p, run, looked))
+			r.config.Done(r.recordRun(p, run, looked))
 			for _, w := range next.waiters {
 				w <- run
 			}
@@ -338,16 +336,16 @@ func (r *Runner) Run(ctx context.Context) error {
 func (r *Runner) began(p *plan, i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p.schedule.began(i)
+	p.schedule.clearEvents(i)
 }
 
-// follows reports whether a change that was asked for, and waited until this run, may be why a resource that comes after it differs.
-func (p *plan) follows(i int, run *Run) bool {
+// predecessorChanged reports whether this run applied a requested change to a predecessor. A difference after that is not drift.
+func (p *plan) predecessorChanged(i int, run *Run) bool {
 	return slices.ContainsFunc(p.graph.before[i], func(j int) bool { return run.Outcomes[j].Changed && !run.Outcomes[j].Drift })
 }
 
-// conclude marks drift, and tells what is new in a run beside the ones before it.
-func (r *Runner) conclude(p *plan, run *Run, looked []bool) Report {
+// recordRun marks drift, updates the schedule and reports what is new since the previous run.
+func (r *Runner) recordRun(p *plan, run *Run, looked []bool) Report {
 	report := Report{Epoch: p.epoch, First: p.runs == 0, Run: run}
 	p.runs++
 	for i := range run.Outcomes {
@@ -355,14 +353,14 @@ func (r *Runner) conclude(p *plan, run *Run, looked []bool) Report {
 		if !looked[i] {
 			continue
 		}
-		o.Drift = o.Diff != "" && p.right[i] && !p.follows(i, run)
+		o.Drift = o.Diff != "" && p.right[i] && !p.predecessorChanged(i, run)
 		if !o.Waits() {
 			p.right[i] = o.Err == nil
 		}
 		p.last[i] = *o
 		_, blocked := errors.AsType[*blockedError](o.Err)
 		r.mu.Lock()
-		strikes, slow := p.schedule.ended(i, o, blocked || o.Waits(), run.Ended), p.schedule.places[i].slow
+		strikes, slow := p.schedule.reschedule(i, o, blocked || o.Waits(), run.Ended), p.schedule.places[i].slow
 		r.mu.Unlock()
 		switch {
 		case blocked:
@@ -400,8 +398,8 @@ func (r *Runner) conclude(p *plan, run *Run, looked []bool) Report {
 	return report
 }
 
-// Check orders the resources and checks each one without changing anything; of each that differs it also asks what its change
-// would interrupt. Prefetch may be nil.
+// Check checks the resources in order and changes nothing. For each difference it records what applying it would interrupt. The
+// prefetch function may be nil.
 func Check(ctx context.Context, resources []Resource, prefetch Prefetch) (*Run, error) {
 	p, err := newPlan(Plan{Resources: resources})
 	if err != nil {

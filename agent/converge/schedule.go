@@ -6,16 +6,15 @@ import (
 )
 
 const (
-	// settleTime is what an event waits for the ones that come with it: an editor makes several.
+	// settleTime delays a check after an event, so that a burst, such as an editor's save, causes only one.
 	settleTime = 100 * time.Millisecond
-	// Something that drifts again within fightWindow after it was repaired may be in a fight with another program. From
-	// fightStrikes repairs in a row on, events about it wait: fightFirst, doubling up to fightLast.
+	// A resource that drifts within fightWindow of a repair may be contested by another program. After fightStrikes such repairs,
+	// checks are delayed by fightFirst, doubling up to fightLast.
 	fightWindow  = 30 * time.Second
 	fightStrikes = 5
 	fightFirst   = time.Second
 	fightLast    = time.Minute
-	// Something of which events come stormSize times with less than calm between, drift or not, is looked at every stormPace
-	// from then on.
+	// After stormSize bursts of events less than calm apart, a resource is checked only every stormPace.
 	stormSize = 20
 	stormPace = 2 * time.Second
 	calm      = 5 * time.Second
@@ -25,24 +24,24 @@ const (
 type schedule struct {
 	first, last time.Duration // bounds of the back-off
 	places      []place
-	// full is when all are due, missed when that was last so because events were lost.
+	// full is the time of the next full check, and missed that of the last one caused by lost events.
 	full, missed time.Time
 }
 
 // place is the schedule of one resource. Zero times mean never.
 type place struct {
-	// touched is when the newest event came that no check has seen; due is when to look.
+	// touched is the time of the latest event that no check has covered, and due the time of that check.
 	touched, due time.Time
-	// heard is when the newest event came at all.
+	// heard is the time of the latest event.
 	heard time.Time
-	// retry is when a failed resource is tried again, wait how long that was since it failed.
+	// retry is the time of the next attempt after a failure, and wait the current back-off.
 	retry time.Time
 	wait  time.Duration
-	// repaired is when drift was last repaired, strikes how often in a row, and slow what events wait for since.
+	// repaired is the time of the last repair, strikes the number of repairs in a row, and slow the resulting delay.
 	repaired time.Time
 	strikes  int
 	slow     time.Duration
-	// storm is how often in a row there were events.
+	// storm counts consecutive bursts of events.
 	storm int
 }
 
@@ -61,8 +60,7 @@ func (s *schedule) touch(i int, now time.Time) {
 	p.touched, p.heard = now, now
 }
 
-// lost notes that events may have been missed: all that is right is due soon. What failed keeps its pace, and so does a source
-// that loses events again and again.
+// lost brings the full check forward because events may have been missed, at most once per calm period.
 func (s *schedule) lost(now time.Time) {
 	soon := now.Add(settleTime)
 	if pace := s.missed.Add(calm); pace.After(soon) {
@@ -73,12 +71,12 @@ func (s *schedule) lost(now time.Time) {
 	}
 }
 
-// at is when a resource is due by itself.
+// at returns when the resource is due, ignoring full checks.
 func (p *place) at() time.Time {
 	if p.touched.IsZero() {
 		return p.retry
 	}
-	// What fails keeps its pace: its own attempts may make events.
+	// Events do not shorten the back-off, because the failed attempts may cause them.
 	if !p.retry.IsZero() {
 		return p.retry
 	}
@@ -99,7 +97,7 @@ func (s *schedule) next() time.Time {
 	return next
 }
 
-// pick returns what is due, or nil where nothing is. What failed waits for its own time also where all are due.
+// pick returns the resources that are due, or nil. A failed resource keeps its back-off even in a full check.
 func (s *schedule) pick(now time.Time) []bool {
 	full := !now.Before(s.full)
 	var picked []bool
@@ -117,15 +115,14 @@ func (s *schedule) pick(now time.Time) []bool {
 	return picked
 }
 
-// began notes that a check begins, which sees whatever was touched before.
-func (s *schedule) began(i int) {
+// clearEvents clears the pending events of a resource whose check is starting.
+func (s *schedule) clearEvents(i int) {
 	s.places[i].touched = time.Time{}
 }
 
-// ended notes the outcome. A resource that was not tried, because one before it failed or the machine has no turn, is looked at when
-// that is over.
-// It reports how many repairs in a row there were, where their pace was just slowed down.
-func (s *schedule) ended(i int, o *Outcome, blocked bool, now time.Time) (strikes int) {
+// reschedule schedules a resource according to its outcome. A blocked resource gets no retry; it is checked when it is unblocked. If
+// repairs were just slowed down, the result is their number in a row.
+func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) (strikes int) {
 	p := &s.places[i]
 	switch {
 	case blocked:

@@ -8,13 +8,13 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// ErrTurn is the error of a resource that is held back until the machine has its turn, or that comes with one that is.
+// ErrTurn is the error of a resource that waits for the machine's turn, directly or through a predecessor.
 var ErrTurn = errors.New("waits for its turn")
 
-// Waits reports whether the resource is held back until the machine has its turn. That is no failure.
+// Waits reports whether the resource is waiting for the machine's turn, which is not a failure.
 func (o *Outcome) Waits() bool { return errors.Is(o.Err, ErrTurn) }
 
-// Failed returns the first error of the run that is more than waiting for a turn.
+// Failed returns the run's first error other than ErrTurn.
 func (r *Run) Failed() error {
 	for i := range r.Outcomes {
 		if o := &r.Outcomes[i]; o.Err != nil && !o.Waits() {
@@ -37,11 +37,11 @@ func interrupts(ctx context.Context, r Resource) (what string, err error) {
 	return bounded(what), err
 }
 
-// hold keeps a resource that differs as it is where its Apply would interrupt something, but for the part of it that would not. It
-// reports whether there is nothing left to do.
+// hold applies the harmless part of a change and defers the rest if it would interrupt a service. It returns false if the caller
+// should apply the resource.
 func (w *worker) hold(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
 	if part, ok := r.(Divisible); ok {
-		w.begin(o)
+		w.beforeApply(o)
 		if o.Err = guard(ctx, applyTimeout, part.ApplyRest); o.Err != nil {
 			return true
 		}
@@ -67,31 +67,31 @@ func (w *worker) hold(ctx context.Context, i int, r Resource, o *Outcome) (done 
 	return what != ""
 }
 
-// joins returns which resource that waits another one waits with, or -1: one that it names, as a file does the file system that
-// it is on, or any before it, where it brings something new into service.
-func (s *pass) joins(ctx context.Context, i int) int {
+// waitsWith returns the waiting predecessor that a resource must wait with, or -1. Normally only predecessors given by name count, such
+// as a file's file system. For a new service, all count.
+func (s *pass) waitsWith(ctx context.Context, i int) int {
 	with := firstOf(s.graph.named[i], s.waits)
 	newcomer, ok := s.resources[i].(Newcomer)
 	first := firstOf(s.graph.needs[i], s.waits)
 	if !ok || first < 0 {
 		return with
 	}
-	// Who cannot tell goes on, and says what is wrong.
+	// On an error the resource proceeds, and its own check reports the problem.
 	if is, err := newcomer.New(ctx); err != nil || !is {
 		return -1
 	}
 	return first
 }
 
-// excuse has a resource wait that fails for the want of what one before it would bring, were it not held back.
-func (s *pass) excuse(i int, o *Outcome) {
+// waitIfMissing turns a NotFound failure into waiting if a predecessor waits, since that may provide what is missing.
+func (s *pass) waitIfMissing(i int, o *Outcome) {
 	if with := firstOf(s.graph.needs[i], s.waits); with >= 0 && errs.Is(o.Err, errs.NotFound) {
 		o.Err = fmt.Errorf("%w with %s: %w", ErrTurn, s.graph.names[with], o.Err)
 	}
 }
 
-// reconsider picks what waits before something that is picked: a service that it would have interrupted may be down.
-func (s *pass) reconsider() {
+// pickWaitingPredecessors also picks the waiting predecessors of picked resources: the service that they would interrupt may have stopped.
+func (s *pass) pickWaitingPredecessors() {
 	for i := len(s.picked) - 1; i >= 0; i-- {
 		if !s.picked[i] {
 			continue

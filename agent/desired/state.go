@@ -42,7 +42,7 @@ type Secrets interface {
 	Secret(ctx context.Context, name string) ([]byte, error)
 }
 
-// HostCertifier has the cluster's SSH authority certify the host keys of this machine.
+// HostCertifier gets the machine's host keys signed by the cluster's SSH authority.
 type HostCertifier interface {
 	// CertifyHost takes public keys as lines of authorized_keys(5), and returns a certificate for each in the same form and
 	// order, and when to ask again. An error of kind errs.Unavailable says that no server could be asked yet.

@@ -18,7 +18,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxReason bounds what is told of a file.
+// maxReason bounds the text that is reported from a file.
 const maxReason = 1 << 10
 
 // maxKey bounds a public key: one of RSA with 16384 bits has 2.8 KiB.

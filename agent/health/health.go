@@ -19,9 +19,9 @@ import (
 const (
 	// maxChecks bounds how many questions are asked at once: it is twice what a pool may have.
 	maxChecks = 64
-	// maxFound bounds what is told of an answer, in bytes.
+	// maxFound bounds the reported part of an answer, in bytes.
 	maxFound = 255
-	// timeout of an attempt where none is given, and of the command that tells who is to be last.
+	// timeout is the default for one attempt. It also bounds the command that decides which machine goes last.
 	timeout = 10 * time.Second
 	// pause lies between attempts.
 	pause = time.Second
@@ -53,7 +53,7 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 	examined := &agentv1.Examination{Outcomes: make([]*agentv1.CheckOutcome, len(e.GetChecks()))}
 	var all sync.WaitGroup
 	for i, c := range e.GetChecks() {
-		all.Go(func() { examined.Outcomes[i] = x.try(ctx, address, c) })
+		all.Go(func() { examined.Outcomes[i] = x.runWithRetries(ctx, address, c) })
 	}
 	if len(e.GetLast()) > 0 {
 		all.Go(func() { examined.Last, _ = x.command(ctx, e.GetLast(), timeout, "") })
@@ -65,11 +65,11 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 	return examined, nil
 }
 
-// try asks a question until it holds or its attempts are used up.
-func (x *Examiner) try(ctx context.Context, address string, c *agentv1.Check) *agentv1.CheckOutcome {
+// runWithRetries runs a check until it passes or its attempts are used up.
+func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv1.Check) *agentv1.CheckOutcome {
 	outcome := &agentv1.CheckOutcome{Name: c.GetName()}
 	for attempt := uint32(0); ; attempt++ {
-		holds, found := x.ask(ctx, address, c)
+		holds, found := x.runOnce(ctx, address, c)
 		outcome.Holds, outcome.Found = holds, text.Clip(found, maxFound)
 		if holds || attempt >= c.GetRetries() {
 			return outcome
@@ -82,8 +82,8 @@ func (x *Examiner) try(ctx context.Context, address string, c *agentv1.Check) *a
 	}
 }
 
-// ask makes one attempt.
-func (x *Examiner) ask(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string) {
+// runOnce makes one attempt.
+func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string) {
 	within := timeout
 	if d := c.GetTimeout().AsDuration(); d > 0 {
 		within = d

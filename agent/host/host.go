@@ -51,8 +51,8 @@ type Result struct {
 type Units interface {
 	// Unit returns the state of a unit; a unit that does not exist has Load "not-found". A template is never active.
 	Unit(ctx context.Context, name string) (Unit, error)
-	// Prefetch asks for units that are looked at in a moment, without waiting, instead of those that it was called with before.
-	// Each answer serves one call of Unit, for a second at most, and none after a change by way of these Units.
+	// Prefetch starts fetching the units' states and discards those of the previous call. Each state serves one call of Unit, and
+	// expires after a second or when any unit is changed through this interface.
 	Prefetch(names ...string)
 	Start(ctx context.Context, name string) error
 	Stop(ctx context.Context, name string) error

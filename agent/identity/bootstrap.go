@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Bootstrap is what cloud-init tells the agent, in JSON with mode 0600.
+// Bootstrap is the configuration that cloud-init writes for the agent, as JSON with mode 0600.
 type Bootstrap struct {
 	ClusterID string `json:"cluster_id"`
 	MachineID string `json:"machine_id"`

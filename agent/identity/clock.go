@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// clock knows the machine's own time and, once a server told its time, the servers'.
+// clock tracks the machine's time and, once a server has sent it, the servers' time.
 type clock struct {
 	mu sync.Mutex
 	// server is the servers' time at the moment anchor, which has a monotonic reading.
@@ -14,8 +14,8 @@ type clock struct {
 	offset time.Duration
 }
 
-// observe notes that a server's clock said server between sent and received, which have monotonic readings.
-func (c *clock) observe(server, sent, received time.Time) {
+// recordServerTime notes that a server's clock said server between sent and received, which have monotonic readings.
+func (c *clock) recordServerTime(server, sent, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.server, c.anchor = server, sent.Add(received.Sub(sent)/2)
@@ -44,8 +44,7 @@ func (c *clock) candidates() []time.Time {
 	return times
 }
 
-// skew is how far the machine's clock is ahead of the servers'; zero while no server told its time.
-// It follows later steps of the machine's clock.
+// skew returns how far the machine's clock is ahead of the servers', or zero if unknown. It accounts for later clock steps.
 func (c *clock) skew() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

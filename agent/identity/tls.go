@@ -62,10 +62,10 @@ func (i *Identity) verify(cs tls.ConnectionState, c pki.ClientConfig) error {
 	return first
 }
 
-// Observe notes a server's time, heard in answer to what was sent at that time, for later handshakes and for Skew.
+// Observe records the time in a server's reply to a request, for later handshakes and for Skew.
 func (i *Identity) Observe(server, sent time.Time) {
 	received := time.Now()
-	i.clock.observe(server, sent, received)
+	i.clock.recordServerTime(server, sent, received)
 	offset := -i.clock.skew()
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -8,11 +8,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// ask has the agent do one thing. It ends with the session.
-func (s *session) ask(ctx context.Context, ask *agentv1.Ask) error {
+// handleRequest passes a server's request to the agent. The request is cancelled when the session ends.
+func (s *session) handleRequest(ctx context.Context, ask *agentv1.Ask) error {
 	answer := func(a *agentv1.Answer) error {
 		a.Id = ask.GetId()
-		return s.say(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Answer{Answer: a}})
+		return s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Answer{Answer: a}})
 	}
 	select {
 	case s.asks <- struct{}{}:

@@ -23,7 +23,7 @@ const (
 	addressTimeout = 5 * time.Second
 	firstRetry     = 200 * time.Millisecond
 	lastRetry      = time.Minute
-	// settled is how long a session must have lasted for the back-off to start anew.
+	// settled is how long a session must last to reset the back-off.
 	settled = 10 * time.Second
 	// pingInterval is longer than servers are silent, for they probe every 20 s: a ping is sent only where they are dead or
 	// cut off. Servers allow 10 s.
@@ -51,7 +51,7 @@ func connect(endpoint string, config *tls.Config, agentVersion string) (*grpc.Cl
 	)
 }
 
-// dialAny resolves the host anew and tries its addresses in random order.
+// dialAny resolves the host and tries its addresses in random order.
 func dialAny(ctx context.Context, endpoint string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(endpoint)
 	if err != nil {

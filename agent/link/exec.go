@@ -53,7 +53,7 @@ func (e *execs) cancel(id string) {
 // exec starts a command for an operator. It ends at its timeout, when canceled, and with the session.
 func (s *session) exec(ctx context.Context, e *agentv1.Exec) error {
 	fail := func(message string) error {
-		return s.say(ctx, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Error{Error: message}}))
+		return s.enqueue(ctx, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Error{Error: message}}))
 	}
 	if len(e.Command) == 0 {
 		return fail("no command")
@@ -72,10 +72,10 @@ func (s *session) exec(ctx context.Context, e *agentv1.Exec) error {
 		defer cancel()
 		defer s.execs.remove(e.Id)
 		stdout := pieces(func(p []byte) error {
-			return s.say(run, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stdout{Stdout: p}}))
+			return s.enqueue(run, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stdout{Stdout: p}}))
 		})
 		stderr := pieces(func(p []byte) error {
-			return s.say(run, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stderr{Stderr: p}}))
+			return s.enqueue(run, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stderr{Stderr: p}}))
 		})
 		command := host.Command{Path: e.Command[0], Args: e.Command[1:], Stdin: bytes.NewReader(e.Stdin), Timeout: timeout}
 		exit, err := s.Runner.Stream(run, command, stdout, stderr)
@@ -84,7 +84,7 @@ func (s *session) exec(ctx context.Context, e *agentv1.Exec) error {
 			end.Event = &agentv1.ExecOutput_Error{Error: err.Error()}
 		}
 		// Said to the session, not to the command's own context, which may have been canceled.
-		_ = s.say(ctx, output(e.Id, end))
+		_ = s.enqueue(ctx, output(e.Id, end))
 	})
 	return nil
 }

@@ -41,14 +41,14 @@ type Config struct {
 	Runner   Runner
 	// Desired is called with each new desired state once it is on disk. It must return soon.
 	Desired func(*desired.State)
-	// Verify proves all assumptions anew and puts the outcome into the outbox.
+	// Verify repeats all proofs and puts the results into the outbox.
 	Verify func(context.Context)
 	// Ask does one thing that a server wants and answers it; id is filled in by the link. Next, where not nil, is called once
 	// the answer was given to the stream. Nil refuses all.
 	Ask func(ctx context.Context, ask *agentv1.Ask) (answer *agentv1.Answer, next func())
 	// Connected is called with the server's name when a session begins, and with "" when it ends.
 	Connected func(server string)
-	// AgentVersion and BootID are told to the servers.
+	// AgentVersion and BootID are sent to the servers.
 	AgentVersion string
 	// Program is the SHA-256 of the agent's program; empty where it has none of its own.
 	Program []byte
@@ -118,7 +118,7 @@ func (l *Link) round(ctx context.Context) (time.Duration, error) {
 	return 0, worst(failed)
 }
 
-// worst returns the error that tells most: a refusal says more than a server that is away.
+// worst returns the most informative error: it prefers a refusal to an unreachable server.
 func worst(failed []error) error {
 	for _, err := range failed {
 		if k := errs.KindOf(err); k != errs.Unavailable && k != errs.Timeout && k != errs.Canceled {

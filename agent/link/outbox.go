@@ -55,7 +55,7 @@ func (o *Outbox) Put(r *agentv1.Report) {
 	o.signal()
 }
 
-// merge returns a report with all that older and newer tell; older may be nil.
+// merge combines two reports; older may be nil.
 func merge(older, newer *agentv1.Report) *agentv1.Report {
 	m := proto.CloneOf(newer)
 	if older == nil {
@@ -107,8 +107,8 @@ func (o *Outbox) restart() {
 	}
 }
 
-// take returns the report to be sent now, or nil.
-func (o *Outbox) take() *agentv1.Report {
+// nextReport returns the report to be sent now, or nil.
+func (o *Outbox) nextReport() *agentv1.Report {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.underway != nil || o.next == nil {

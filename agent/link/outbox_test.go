@@ -20,17 +20,17 @@ func proof(about string, state agentv1.ProofState) *agentv1.Proof {
 func TestOutboxMerges(t *testing.T) {
 	o := NewOutbox()
 	o.restart()
-	if o.take() != nil {
+	if o.nextReport() != nil {
 		t.Fatal("an empty outbox has a report")
 	}
 	o.Put(&agentv1.Report{PoolGeneration: 1, Message: "first", Proofs: []*agentv1.Proof{proof("a", 2), proof("b", 2)}, Changes: []*agentv1.ResourceChange{{Resource: "x/1"}}})
-	first := o.take()
-	if first == nil || first.Sequence != 1 || o.take() != nil {
+	first := o.nextReport()
+	if first == nil || first.Sequence != 1 || o.nextReport() != nil {
 		t.Fatal("not exactly one report under way")
 	}
 	o.Put(&agentv1.Report{PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("a", 1)}, Changes: []*agentv1.ResourceChange{{Resource: "x/2"}}})
 	o.ack(99)
-	if o.take() != nil {
+	if o.nextReport() != nil {
 		t.Fatal("a foreign acknowledgement was taken")
 	}
 	// The session breaks before the first report is acknowledged.
@@ -38,16 +38,16 @@ func TestOutboxMerges(t *testing.T) {
 	o.ack(1)
 	want := &agentv1.Report{Sequence: 2, PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("b", 2), proof("a", 1)},
 		Changes: []*agentv1.ResourceChange{{Resource: "x/1"}, {Resource: "x/2"}}}
-	if diff := cmp.Diff(want, o.take(), protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(want, o.nextReport(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 	o.ack(2)
-	if o.take() != nil {
+	if o.nextReport() != nil {
 		t.Error("something is left")
 	}
 	// A new session is told the status at least.
 	o.restart()
-	if diff := cmp.Diff(&agentv1.Report{Sequence: 3, PoolGeneration: 2}, o.take(), protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(&agentv1.Report{Sequence: 3, PoolGeneration: 2}, o.nextReport(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -58,7 +58,7 @@ func TestOutboxBounds(t *testing.T) {
 		o.Put(&agentv1.Report{Changes: []*agentv1.ResourceChange{{Resource: fmt.Sprint(i)}}})
 	}
 	var got []*agentv1.ResourceChange
-	for r := o.take(); r != nil; r = o.take() {
+	for r := o.nextReport(); r != nil; r = o.nextReport() {
 		if len(r.Changes) > reportChanges {
 			t.Fatalf("%d changes in one report", len(r.Changes))
 		}
@@ -75,7 +75,7 @@ func TestFlushWaitsForAcknowledgement(t *testing.T) {
 		o := NewOutbox()
 		o.Put(&agentv1.Report{})
 		flushed := make(chan error, 1)
-		r := o.take()
+		r := o.nextReport()
 		o.Put(&agentv1.Report{PoolGeneration: 2})
 		go func() { flushed <- o.Flush(t.Context()) }()
 		o.ack(r.Sequence)
@@ -85,7 +85,7 @@ func TestFlushWaitsForAcknowledgement(t *testing.T) {
 			t.Fatal("flushed before the second report was sent")
 		default:
 		}
-		o.ack(o.take().Sequence)
+		o.ack(o.nextReport().Sequence)
 		if err := <-flushed; err != nil {
 			t.Error(err)
 		}
@@ -106,7 +106,7 @@ func TestOutboxLosesNothing(t *testing.T) {
 		want, got := map[string]string{}, map[string]string{}
 		var status, told uint64
 		deliver := func() {
-			if r := o.take(); r != nil {
+			if r := o.nextReport(); r != nil {
 				for _, p := range r.Proofs {
 					got[p.Machine] = p.Found
 				}
@@ -122,7 +122,7 @@ func TestOutboxLosesNothing(t *testing.T) {
 				status = uint64(i)
 				o.Put(&agentv1.Report{PoolGeneration: status, Proofs: []*agentv1.Proof{p}})
 			case 2:
-				o.take() // sent and never acknowledged
+				o.nextReport() // sent and never acknowledged
 				o.restart()
 			case 3:
 				deliver()

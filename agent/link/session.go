@@ -53,7 +53,7 @@ func (l *Link) session(ctx context.Context, client agentv1.AgentServiceClient) (
 		AgentVersion: l.AgentVersion, BootId: l.BootID, Have: l.Store.Have(), Clock: timestamppb.New(sent), Program: l.Program,
 		TakesTurns: true,
 	}
-	// Where Send fails, Recv tells why (grpc.ClientStream).
+	// If Send fails, Recv returns the cause (grpc.ClientStream).
 	_ = stream.Send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: hello}})
 	first, err := stream.Recv()
 	if err != nil {
@@ -99,7 +99,7 @@ func cancelOn(cancel context.CancelCauseFunc, err error) {
 	}
 }
 
-// send is the only sender of the stream after Hello. A stream that broke ends receive too, which tells why.
+// send is the stream's only sender after Hello. If the stream breaks, receive reports the cause.
 func (s *session) send(ctx context.Context) error {
 	for {
 		var m *agentv1.AgentMessage
@@ -108,7 +108,7 @@ func (s *session) send(ctx context.Context) error {
 			return nil
 		case m = <-s.queue:
 		case <-s.Outbox.ready:
-			r := s.Outbox.take()
+			r := s.Outbox.nextReport()
 			if r == nil {
 				continue
 			}
@@ -120,8 +120,8 @@ func (s *session) send(ctx context.Context) error {
 	}
 }
 
-// say queues a message, and waits while the queue is full.
-func (s *session) say(ctx context.Context, m *agentv1.AgentMessage) error {
+// enqueue queues a message, and waits while the queue is full.
+func (s *session) enqueue(ctx context.Context, m *agentv1.AgentMessage) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -179,7 +179,7 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	case *agentv1.ServerMessage_Verify:
 		s.verify(ctx, m.Verify.Id)
 	case *agentv1.ServerMessage_Ask:
-		return s.ask(ctx, m.Ask)
+		return s.handleRequest(ctx, m.Ask)
 	case *agentv1.ServerMessage_ReportAck:
 		s.Outbox.ack(m.ReportAck.Sequence)
 	case *agentv1.ServerMessage_Trust:
@@ -209,7 +209,7 @@ func (s *session) desired(ctx context.Context, d *agentv1.Desired) error {
 }
 
 func (s *session) want(ctx context.Context, hashes [][]byte) error {
-	return s.say(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Hashes: hashes}}})
+	return s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Hashes: hashes}}})
 }
 
 func (s *session) component(ctx context.Context, c *agentv1.Component) error {
@@ -244,8 +244,7 @@ func (s *session) commit(ctx context.Context) error {
 	return nil
 }
 
-// verify proves everything anew and says so once the outcome is acknowledged. Beyond the bound a request is dropped: the
-// server's own deadline ends it.
+// verify repeats all proofs and replies once the results are acknowledged. Excess requests are dropped and time out on the server.
 func (s *session) verify(ctx context.Context, id string) {
 	select {
 	case s.verifies <- struct{}{}:
@@ -260,6 +259,6 @@ func (s *session) verify(ctx context.Context, id string) {
 			return
 		}
 		// The session is over where this fails, and the request with it.
-		_ = s.say(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_VerifyDone{VerifyDone: &agentv1.VerifyDone{Id: id}}})
+		_ = s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_VerifyDone{VerifyDone: &agentv1.VerifyDone{Id: id}}})
 	})
 }

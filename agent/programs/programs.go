@@ -103,7 +103,7 @@ func (s *Store) Get(ctx context.Context, name string, sha []byte) (string, error
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	to := Path(name, sha)
-	if s.right(to, sha) {
+	if s.hasProgram(to, sha) {
 		return to, nil
 	}
 	if s.fetcher == nil {
@@ -115,8 +115,8 @@ func (s *Store) Get(ctx context.Context, name string, sha []byte) (string, error
 	return to, nil
 }
 
-// right reports whether the program is there and has the hash. The caller holds the lock.
-func (s *Store) right(name string, sha []byte) bool {
+// hasProgram reports whether the program is there and has the hash. The caller holds the lock.
+func (s *Store) hasProgram(name string, sha []byte) bool {
 	info, err := os.Stat(filepath.Join(s.host.Root, name))
 	if err != nil {
 		return false
@@ -210,7 +210,7 @@ func (s *Store) receive(ctx context.Context, f *os.File, h hash.Hash, sha []byte
 	}
 }
 
-// Prune removes the files of a program, whole or not, but for those to keep, by their base names.
+// Prune removes a program's complete and partial files, except those with the given base names.
 func (s *Store) Prune(name string, keep ...string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

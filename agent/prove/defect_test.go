@@ -18,7 +18,7 @@ func TestEveryAnswerSaysWhatToDo(t *testing.T) {
 			agentv1.ProofState(rapid.IntRange(1, 3).Draw(t, "state")), text.Draw(t, "expected"), text.Draw(t, "found"), text.Draw(t, "remedy"),
 		}
 		defect := rapid.Bool().Draw(t, "defect")
-		set := ask(context.Background(), "m", []proof{
+		set := runProofs(context.Background(), "m", []proof{
 			{"one", func(context.Context) verdict {
 				if defect {
 					panic("cannot be")

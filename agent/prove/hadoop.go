@@ -56,7 +56,7 @@ func (p *Prover) privateAddress(ctx context.Context, s *desired.State) verdict {
 	if shared := netip.MustParsePrefix("100.64.0.0/10"); !address.IsPrivate() && !shared.Contains(address) {
 		return failed(expected, address.String()+" is not a private address", "put the pool into a private network")
 	}
-	if _, ok := p.own(s); !ok {
+	if _, ok := p.primaryLink(s); !ok {
 		return failed(expected, "no interface has it", "see whether something else configures the network of the machine")
 	}
 	if wrong := p.askAll(ctx, s, s.Machine.GetFqdn(), addressType(address), address.String()); len(wrong) > 0 {
@@ -106,8 +106,8 @@ func (p *Prover) agreement(ctx context.Context, s *desired.State) verdict {
 		"see /etc/hosts, /etc/nsswitch.conf and /etc/resolv.conf of the machine")
 }
 
-// disagree compares what programs get with what the stub says, for a name and its address; "" where they agree or where only
-// a third party could tell.
+// disagree compares the system resolver with the stub for a name and its address. It returns "" if they agree or if the machine
+// cannot decide by itself.
 func (p *Prover) disagree(ctx context.Context, fqdn, text string) string {
 	address, err := netip.ParseAddr(text)
 	arpa, err2 := reverseName(text)

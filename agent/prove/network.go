@@ -57,8 +57,8 @@ func links() ([]link, error) {
 	return list, nil
 }
 
-// own is the interface that has the machine's address.
-func (p *Prover) own(s *desired.State) (link, bool) {
+// primaryLink is the interface that has the machine's address.
+func (p *Prover) primaryLink(s *desired.State) (link, bool) {
 	address, err := netip.ParseAddr(s.Machine.GetAddress())
 	all, err2 := p.links()
 	if err != nil || err2 != nil {
@@ -75,7 +75,7 @@ func (p *Prover) own(s *desired.State) (link, bool) {
 func (p *Prover) network(s *desired.State) verdict {
 	const expected = "network as desired"
 	want := s.Pool.GetNetworking()
-	l, ok := p.own(s)
+	l, ok := p.primaryLink(s)
 	if !ok {
 		return failed(expected, "no interface has "+cmp.Or(s.Machine.GetAddress(), "an address"), "see whether something else configures the network of the machine")
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// Timeout bounds a whole set of proofs, but for the wait for sshd's banner.
+	// Timeout bounds a set of proofs, excluding the wait for sshd's banner.
 	Timeout = 2 * time.Second
 	// probeTimeout bounds one connection.
 	probeTimeout = time.Second
@@ -121,7 +121,7 @@ func (p *Prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	defer cancel()
 	run, join := p.checked(ctx)
 	defer join()
-	return ask(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.always(whole, s, run), p.asked(s, run), p.hadoop(s))))
+	return runProofs(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.always(whole, s, run), p.asked(s, run), p.hadoop(s))))
 }
 
 // Peers proves what only this machine can prove about others of its pool: in order of slots, peer.dns before peer.firewall
@@ -140,14 +140,14 @@ func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 		if s.Machine.GetVpn() != nil {
 			list = append(list, proof{"vpn.peer", func(ctx context.Context) verdict { return p.vpnPeer(ctx, s, peer) }})
 		}
-		wg.Go(func() { sets[i] = ask(ctx, peer.MachineId, list) })
+		wg.Go(func() { sets[i] = runProofs(ctx, peer.MachineId, list) })
 	}
 	wg.Wait()
 	return slices.Concat(sets...)
 }
 
-// ask asks all questions at once.
-func ask(ctx context.Context, machine string, list []proof) []*agentv1.Proof {
+// runProofs asks all questions at once.
+func runProofs(ctx context.Context, machine string, list []proof) []*agentv1.Proof {
 	answers := make([]*agentv1.Proof, len(list))
 	inParallel(len(list), func(i int) {
 		v := list[i].answer(ctx)

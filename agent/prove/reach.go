@@ -26,7 +26,7 @@ const (
 // maxLine bounds the first line that a probed port says; RFC 4253 section 4.2 allows 255 bytes.
 const maxLine = 256
 
-// reply is what became of a connection.
+// reply is the result of a connection attempt.
 type reply int
 
 const (
@@ -68,7 +68,7 @@ func (p *Prover) connect(ctx context.Context, address string, port uint32, patie
 	return connected, strings.TrimSpace(strings.ToValidUTF8(string(text), ""))
 }
 
-// reloading is how long nobody listens, at most, while sshd reads its configuration again: it starts anew for that.
+// reloading is the longest time that sshd's port is closed while it re-executes for a reload.
 const reloading = 2 * time.Second
 
 // ssh proves that sshd answers on the machine's own address.

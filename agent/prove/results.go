@@ -87,7 +87,7 @@ func (p *Prover) os(want *agentv1.OperatingSystem) verdict {
 	if codename := release["VERSION_CODENAME"]; codename != "" {
 		found += " (" + codename + ")"
 	}
-	// Kernels differ between pools and are not stated: the proof only tells.
+	// Manifests do not specify a kernel, so this proof is informational.
 	if kernel, err := p.host.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		found += ", Linux " + string(bytes.TrimSpace(kernel))
 	}

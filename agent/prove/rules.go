@@ -91,7 +91,7 @@ func allowedPort(s *desired.State) uint32 {
 		if slices.Contains(r.Pools, s.Machine.GetPool()) {
 			return r.Ports[0].First
 		}
-		if anyone == 0 && concerns(s, r) {
+		if anyone == 0 && namesThisMachine(s, r) {
 			anyone = r.Ports[0].First
 		}
 	}
@@ -101,12 +101,12 @@ func allowedPort(s *desired.State) uint32 {
 // dropped reports whether a rule refuses connections of this machine to a TCP port.
 func dropped(s *desired.State, port uint32) bool {
 	return slices.ContainsFunc(s.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
-		return r.Drop && r.Protocol == "tcp" && covers(r, port) && (slices.Contains(r.Pools, s.Machine.GetPool()) || concerns(s, r))
+		return r.Drop && r.Protocol == "tcp" && covers(r, port) && (slices.Contains(r.Pools, s.Machine.GetPool()) || namesThisMachine(s, r))
 	})
 }
 
-// concerns reports whether a rule names this machine's address or slot.
-func concerns(s *desired.State, r *agentv1.FirewallRule) bool {
+// namesThisMachine reports whether a rule names this machine's address or slot.
+func namesThisMachine(s *desired.State, r *agentv1.FirewallRule) bool {
 	own, err := netip.ParseAddr(s.Machine.GetAddress())
 	return err == nil && within(r, own) || slices.Contains(r.Machines, s.Machine.GetName())
 }

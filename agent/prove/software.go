@@ -156,8 +156,8 @@ func (p *Prover) lists(r *agentv1.Repository, endings ...string) []string {
 // listName writes an address as apt names files after it.
 var listName = strings.NewReplacer("/", "_", "_", "%5f", "~", "%7e")
 
-// repositories tells apt's own answer: what it said when it last read all sources, the system's own included, and that it keeps
-// what it read of each repository, which proves its signature.
+// repositories reports the result of apt's last update of all sources. It also checks that apt kept each repository's lists, which
+// shows that their signatures were valid.
 func (p *Prover) repositories(wanted []*agentv1.Repository) verdict {
 	const expected = "apt reads every source"
 	if _, err := p.host.ReadFile(dpkgStatus); err != nil {

@@ -78,7 +78,7 @@ func (l *look) Secret(ctx context.Context, name string) ([]byte, error) {
 	if value, ok := l.fetched[name]; ok {
 		return value, nil
 	}
-	values, err := l.ask(ctx, []*agentv1.SecretRef{ref})
+	values, err := l.fetchValues(ctx, []*agentv1.SecretRef{ref})
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (r referred) get(ctx context.Context) error {
 			missing = append(missing, ref)
 		}
 	}
-	values, err := r.ask(ctx, missing)
+	values, err := r.fetchValues(ctx, missing)
 	if err != nil {
 		return err
 	}
@@ -131,8 +131,8 @@ func (r referred) get(ctx context.Context) error {
 	return nil
 }
 
-// ask fetches values, one for each reference.
-func (s *Store) ask(ctx context.Context, refs []*agentv1.SecretRef) ([][]byte, error) {
+// fetchValues fetches values, one for each reference.
+func (s *Store) fetchValues(ctx context.Context, refs []*agentv1.SecretRef) ([][]byte, error) {
 	if s.fetch == nil {
 		return nil, errs.New(errs.Unavailable, "cannot get secret %s: revision %d was not fetched yet", refs[0].GetName(), refs[0].GetRevision())
 	}

@@ -28,8 +28,7 @@ type entry struct {
 
 func newCache() cache { return cache{entries: map[string]*list.Element{}, order: list.New()} }
 
-// put remembers a whole answer but for its EDNS options, which are for one client; one that is truncated, malformed or too
-// large is not worth it.
+// put caches an answer without its EDNS options, which are specific to a client. It skips truncated, malformed and large answers.
 func (c *cache) put(key string, answer []byte) {
 	const truncated = 0x02
 	if len(answer) > maxEntry || answer[2]&truncated != 0 {

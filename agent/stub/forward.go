@@ -45,7 +45,7 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 	if s.upstream.Add(1) > maxUpstream {
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
-	answer, _ := s.calls.do(query, key, tcp, func() []byte { return try(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
+	answer, _ := s.calls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
 	if answer == nil {
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
@@ -59,7 +59,7 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 			return answer
 		}
 	}
-	answer, asked := s.calls.do(query, key, tcp, func() []byte { return try(ctx, servers, query, tcp, s.cfg.ServerTimeout) })
+	answer, asked := s.calls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, servers, query, tcp, s.cfg.ServerTimeout) })
 	switch {
 	case answer != nil && conclusive(answer):
 		s.down.Store(0)
@@ -91,9 +91,9 @@ func (s *Stub) remembered(query []byte, key string, question int, tcp bool) []by
 	return readdress(answer, query, question)
 }
 
-// try asks servers one after the other, each for so long, until one has a conclusive answer. Else it returns the last answer,
+// queryInOrder asks servers one after the other, each for so long, until one has a conclusive answer. Else it returns the last answer,
 // or nil.
-func try(ctx context.Context, servers []netip.AddrPort, query []byte, tcp bool, timeout time.Duration) (last []byte) {
+func queryInOrder(ctx context.Context, servers []netip.AddrPort, query []byte, tcp bool, timeout time.Duration) (last []byte) {
 	network := "udp"
 	if tcp {
 		network = "tcp"
@@ -115,7 +115,7 @@ func try(ctx context.Context, servers []netip.AddrPort, query []byte, tcp bool, 
 	return last
 }
 
-// conclusive reports whether an answer says what is so, rather than that the server cannot tell.
+// conclusive reports whether an answer is a result, as opposed to a server failure.
 func conclusive(answer []byte) bool {
 	code := zone.Rcode(answer[3] & 0xf)
 	return code == zone.Success || code == zone.NameError

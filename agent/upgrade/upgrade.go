@@ -30,8 +30,8 @@ const (
 	lockPath   = dir + "/upgrade.lock"
 	name       = "provisionr-agent"
 	unit       = "provisionr-agent.service"
-	// bootPath has the old program look first, each time that the unit starts: the watchdog is gone after a boot, and a new
-	// program that crashes cannot take itself back.
+	// bootPath makes the unit run the old program first at every start. The watchdog does not survive a reboot, and a new program that
+	// crashes cannot roll itself back.
 	bootPath = "/etc/systemd/system/" + unit + ".d/50-provisionr-upgrade.conf"
 )
 
@@ -74,7 +74,7 @@ type record struct {
 	Version string    `json:"version"`
 	BootID  string    `json:"boot_id"`
 	Began   time.Time `json:"began"`
-	// Why it was taken back; only in the file of a failed one.
+	// Why is the reason for the rollback. It is set only for a failed upgrade.
 	Why string `json:"why,omitempty"`
 }
 
@@ -86,8 +86,8 @@ func New(c Config) (*Upgrader, error) {
 	return &Upgrader{Config: c}, nil
 }
 
-// Prepare has everything ready for the program with the hash, and returns what starts it, which ends this process; nil where
-// it is this one. Until then nothing is changed but what the watchdog takes back.
+// Prepare readies an upgrade to the program with the hash. It returns a function that starts it and ends this process, or nil if
+// that program is already running. The watchdog can undo everything that Prepare changes.
 func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (start func(context.Context) error, err error) {
 	if !u.preparing.TryLock() {
 		return nil, errs.New(errs.Conflict, "cannot upgrade: an upgrade is being prepared")
@@ -107,7 +107,7 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 	if err != nil {
 		return nil, err
 	}
-	if err := u.try(ctx, to, version); err != nil {
+	if err := u.testProgram(ctx, to, version); err != nil {
 		return nil, errors.Join(err, u.Host.Remove(to))
 	}
 	r := &record{From: from, To: path.Base(to), Version: version, BootID: u.BootID, Began: time.Now()}
@@ -128,7 +128,7 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 	}, nil
 }
 
-// arm has the upgrade taken back by whatever comes first: the watchdog, or the old program at the unit's start after a boot.
+// arm sets up both ways to roll back: the watchdog, and the old program when the unit starts after a reboot.
 func (u *Upgrader) arm(ctx context.Context, r *record) error {
 	old := path.Join(programs.Dir, r.From)
 	look := "# Written by provisionr-agent while it is upgraded.\n[Service]\nExecStartPre=-" + old + " undo boot\n"
@@ -170,8 +170,8 @@ func (u *Upgrader) current() (string, error) {
 	return path.Base(own), nil
 }
 
-// try runs the program: one for another machine, or that is no agent, ends here.
-func (u *Upgrader) try(ctx context.Context, program, version string) error {
+// testProgram runs the program: one for another machine, or that is no agent, ends here.
+func (u *Upgrader) testProgram(ctx context.Context, program, version string) error {
 	r, err := u.Host.Commands.Run(ctx, host.Command{Path: filepath.Join(u.Host.Root, program), Args: []string{"--version"}, Timeout: tryTimeout})
 	if err == nil && r.Exit != 0 {
 		err = fmt.Errorf("exit %d: %s", r.Exit, strings.TrimSpace(string(r.Stderr)))
@@ -219,7 +219,7 @@ func (u *Upgrader) Left() (time.Duration, bool) {
 	return max(min(time.Until(r.Began), 0)+watchdogAfter, 0), true
 }
 
-// Failed returns why the last upgrade was taken back, once; "" where none was. Told is to be called when it was passed on.
+// Failed returns why the last upgrade was rolled back, or "". Call ClearFailed after reporting it.
 func (u *Upgrader) Failed() (why string, at time.Time) {
 	if r, _ := u.read(failedPath); r != nil {
 		return fmt.Sprintf("the upgrade to %s was taken back: %s", r.Version, r.Why), r.Began
@@ -227,8 +227,8 @@ func (u *Upgrader) Failed() (why string, at time.Time) {
 	return "", time.Time{}
 }
 
-// Told forgets what Failed tells.
-func (u *Upgrader) Told() error { return u.Host.Remove(failedPath) }
+// ClearFailed clears the result of Failed.
+func (u *Upgrader) ClearFailed() error { return u.Host.Remove(failedPath) }
 
 // Undo takes an upgrade back that has not ended, and starts the old program. It reports whether there was one. It is what the
 // watchdog calls, in a process of the old program.

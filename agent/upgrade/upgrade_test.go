@@ -160,7 +160,7 @@ func TestBadAgentIsTakenBack(t *testing.T) {
 	if err := u.Connected(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if err := u.Told(); err != nil {
+	if err := u.ClearFailed(); err != nil {
 		t.Error(err)
 	}
 	if why, _ := u.Failed(); why != "" {

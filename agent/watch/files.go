@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// events are those that change what a check would see. A file that is written to is told when it is closed: a program that
-	// keeps one open, as a log, would be heard at each line. The full check finds what stays open.
+	// events are those that can change a check's result. Writes are reported on close, so that an open log file does not raise an
+	// event per line. The full check covers files that stay open.
 	events = unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO |
 		unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 	// maxDirs bounds the directories that are watched, each of which costs the kernel about 1 KiB. The full check finds the
 	// rest.
 	maxDirs = 2048
-	// maxRounds bounds how often directories are looked for anew while others make and remove them. Beyond it events count as lost.
+	// maxRounds bounds the attempts to place watches while directories keep changing. After that, events count as lost.
 	maxRounds = 32
 )
 
@@ -45,7 +45,7 @@ type files struct {
 
 // dir is a watched directory.
 type dir struct {
-	// entries leads from what is in it to the names to tell; "" stands for all of it.
+	// entries maps each entry to the names to report; "" matches every entry.
 	entries map[string][]string
 	// steps are entries that lead to a directory that is missing yet.
 	steps map[string]bool
@@ -58,11 +58,11 @@ func (f *files) set(names []string) {
 	defer f.mu.Unlock()
 	f.names = slices.Clone(names)
 	if f.notify != nil {
-		f.place()
+		f.placeWatches()
 	}
 }
 
-func (f *files) run(ctx context.Context, t teller) error {
+func (f *files) run(ctx context.Context, t sink) error {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return fmt.Errorf("cannot watch files: %w", os.NewSyscallError("inotify_init1", err))
@@ -74,7 +74,7 @@ func (f *files) run(ctx context.Context, t teller) error {
 	f.mu.Lock()
 	f.notify = notify
 	f.dirs = make(map[int32]*dir)
-	f.place()
+	f.placeWatches()
 	f.mu.Unlock()
 	defer func() {
 		f.mu.Lock()
@@ -146,15 +146,15 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 			again = again || d.steps[entry] || len(d.entries[entry]) > 0 && mask&(unix.IN_ISDIR|unix.IN_CREATE|unix.IN_MOVED_TO) != 0
 		}
 	}
-	if again && !f.place() {
+	if again && !f.placeWatches() {
 		lost = true
 	}
 	return names, lost
 }
 
-// place has the kernel watch the directories that the names are in now. What comes to be while it looks is seen in the next
-// round: watches come before the look. It reports whether that came to an end.
-func (f *files) place() bool {
+// placeWatches watches the directories that currently contain the names. It repeats until a round adds no watch, so that a directory
+// created meanwhile is not missed, and reports whether it got there.
+func (f *files) placeWatches() bool {
 	for range maxRounds {
 		if !f.placeOnce() {
 			return true

@@ -71,7 +71,7 @@ func (w *tables) set(names []string) {
 	w.names = slices.Clone(names)
 }
 
-func (w *tables) run(ctx context.Context, t teller) error {
+func (w *tables) run(ctx context.Context, t sink) error {
 	return listen(ctx, unix.NETLINK_NETFILTER, 1<<(unix.NFNLGRP_NFTABLES-1), t.lost, func(kind uint16, body []byte) {
 		if name := tableOf(kind, body); name != "" && w.wants(name) {
 			t.touch(name)
@@ -119,7 +119,7 @@ func (w *network) set(names []string) {
 	w.wanted = len(names) > 0
 }
 
-func (w *network) run(ctx context.Context, t teller) error {
+func (w *network) run(ctx context.Context, t sink) error {
 	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE
 	return listen(ctx, unix.NETLINK_ROUTE, groups, t.lost, func(uint16, []byte) {
 		w.mu.Lock()

@@ -19,8 +19,7 @@ const (
 	unitKind   = "org.freedesktop.systemd1.Unit"
 	properties = "org.freedesktop.DBus.Properties"
 	unitsPath  = "/org/freedesktop/systemd1/unit/"
-	// maxRules bounds the rules that the bus filters by; a connection may have 512 (dbus-daemon(1)). Beyond, all units are
-	// heard, and filtered here.
+	// maxRules bounds the match rules; a connection may have 512 (dbus-daemon(1)). With more units, signals are filtered here.
 	maxRules = 256
 	// signalQueue is how many signals wait in order; what comes beyond waits beside, and costs more.
 	signalQueue = 256
@@ -33,10 +32,10 @@ var watchedProperties = []string{"ActiveState", "SubState", "LoadState", "UnitFi
 
 // bus is a connection that signals come from.
 type bus interface {
-	// match has signals sent that obey a rule.
+	// match subscribes to the signals that match a rule.
 	match(rule string) error
 	unmatch(rule string) error
-	// subscribe has systemd send signals at all, and returns them. The channel is closed when the connection ends.
+	// subscribe enables systemd's signals and returns them. The channel is closed when the connection ends.
 	subscribe(ctx context.Context) (<-chan *dbus.Signal, error)
 	close()
 }
@@ -47,17 +46,17 @@ type units struct {
 
 	mu    sync.Mutex
 	names map[dbus.ObjectPath]string
-	// told is what was last said of each unit's watched properties. A unit that nothing keeps loaded, as one that does not
-	// exist, is loaded anew for each question about it, and systemd tells all of it each time.
-	told  map[dbus.ObjectPath]map[string]string
-	rules []string
-	bus   bus
+	// lastValues holds the last values of each unit's watched properties. systemd reloads an unreferenced or missing unit for every query
+	// and signals all its properties each time, so unchanged values must be ignored.
+	lastValues map[dbus.ObjectPath]map[string]string
+	rules      []string
+	bus        bus
 	// broken holds why the rules could not be changed.
 	broken chan error
 }
 
 func newUnits(connect func(context.Context) (bus, error)) *units {
-	return &units{connect: connect, broken: make(chan error, 1), told: make(map[dbus.ObjectPath]map[string]string)}
+	return &units{connect: connect, broken: make(chan error, 1), lastValues: make(map[dbus.ObjectPath]map[string]string)}
 }
 
 func (u *units) set(names []string) {
@@ -67,7 +66,7 @@ func (u *units) set(names []string) {
 	for _, name := range names {
 		u.names[dbus.ObjectPath(unitsPath+systemd.PathBusEscape(name))] = name
 	}
-	maps.DeleteFunc(u.told, func(path dbus.ObjectPath, _ map[string]string) bool { return u.names[path] == "" })
+	maps.DeleteFunc(u.lastValues, func(path dbus.ObjectPath, _ map[string]string) bool { return u.names[path] == "" })
 	if u.bus == nil {
 		return
 	}
@@ -113,7 +112,7 @@ func (u *units) apply() error {
 	return nil
 }
 
-func (u *units) run(ctx context.Context, t teller) error {
+func (u *units) run(ctx context.Context, t sink) error {
 	b, err := u.connect(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot watch units: %w", err)
@@ -124,7 +123,7 @@ func (u *units) run(ctx context.Context, t teller) error {
 		return fmt.Errorf("cannot watch units: %w", err)
 	}
 	u.mu.Lock()
-	u.bus, u.rules, u.told = b, nil, make(map[dbus.ObjectPath]map[string]string)
+	u.bus, u.rules, u.lastValues = b, nil, make(map[dbus.ObjectPath]map[string]string)
 	err = u.apply()
 	u.mu.Unlock()
 	defer func() {
@@ -146,15 +145,15 @@ func (u *units) run(ctx context.Context, t teller) error {
 			if !ok {
 				return errors.New("cannot watch units: the connection to the bus ended")
 			}
-			if names := u.about(signal); len(names) > 0 {
+			if names := u.affectedUnits(signal); len(names) > 0 {
 				t.touch(names...)
 			}
 		}
 	}
 }
 
-// about returns the watched units that a signal is about.
-func (u *units) about(s *dbus.Signal) []string {
+// affectedUnits returns the watched units that a signal is about.
+func (u *units) affectedUnits(s *dbus.Signal) []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch s.Name {
@@ -165,25 +164,25 @@ func (u *units) about(s *dbus.Signal) []string {
 		}
 		return all
 	case properties + ".PropertiesChanged":
-		if name, ok := u.names[s.Path]; ok && u.concerns(s) {
+		if name, ok := u.names[s.Path]; ok && u.propertyChanged(s) {
 			return []string{name}
 		}
 	}
 	return nil
 }
 
-// concerns reports whether a watched property of a unit is another than was told before: the body is the interface, values by
-// name, and names whose values are not told (D-Bus specification, org.freedesktop.DBus.Properties). The caller holds the lock.
-func (u *units) concerns(s *dbus.Signal) bool {
+// propertyChanged reports whether a signal changes a watched property. Its body is the interface, the changed values and the invalidated
+// names (org.freedesktop.DBus.Properties). The caller holds the lock.
+func (u *units) propertyChanged(s *dbus.Signal) bool {
 	if len(s.Body) < 3 || s.Body[0] != unitKind {
 		return false
 	}
 	values, _ := s.Body[1].(map[string]dbus.Variant)
 	names, _ := s.Body[2].([]string)
-	before := u.told[s.Path]
+	before := u.lastValues[s.Path]
 	if before == nil {
 		before = make(map[string]string, len(watchedProperties))
-		u.told[s.Path] = before
+		u.lastValues[s.Path] = before
 	}
 	news := false
 	for _, name := range watchedProperties {

@@ -34,7 +34,7 @@ type Status struct {
 	Source string `json:"source"`
 	// Watched is how many names it watches.
 	Watched int `json:"watched"`
-	// Events that it told, since the agent began.
+	// Events counts the events since the agent started.
 	Events uint64 `json:"events"`
 	// Error says why it does not run.
 	Error string `json:"error,omitempty"`
@@ -42,17 +42,17 @@ type Status struct {
 
 // source is one origin of events.
 type source interface {
-	// set replaces the names to tell of.
+	// set replaces the watched names.
 	set(names []string)
-	// run tells of them until ctx ends.
-	run(ctx context.Context, t teller) error
+	// run reports events until ctx ends.
+	run(ctx context.Context, t sink) error
 }
 
-// teller is what a source tells to.
-type teller struct {
-	// touch tells of names, as they were set.
+// sink receives a source's events.
+type sink struct {
+	// touch reports events for watched names.
 	touch func(names ...string)
-	// lost tells that events may have been missed.
+	// lost reports that events may have been missed.
 	lost func()
 }
 
@@ -124,21 +124,21 @@ func (w *Watcher) Status() []Status {
 func (w *Watcher) Run(ctx context.Context) error {
 	var sources sync.WaitGroup
 	for kind, source := range w.sources {
-		sources.Go(func() { w.keep(ctx, kind, source) })
+		sources.Go(func() { w.superviseSource(ctx, kind, source) })
 	}
 	sources.Wait()
 	return nil
 }
 
-// keep runs a source, again with back-off when it ends.
-func (w *Watcher) keep(ctx context.Context, kind converge.TriggerKind, source source) {
+// superviseSource runs a source, again with back-off when it ends.
+func (w *Watcher) superviseSource(ctx context.Context, kind converge.TriggerKind, source source) {
 	s := w.states[kind]
 	select {
 	case <-ctx.Done():
 		return
 	case <-s.needed:
 	}
-	t := teller{lost: w.config.Lost, touch: func(names ...string) {
+	t := sink{lost: w.config.Lost, touch: func(names ...string) {
 		triggers := make([]converge.Trigger, len(names))
 		for i, name := range names {
 			triggers[i] = converge.Trigger{Kind: kind, Name: name}
@@ -151,12 +151,12 @@ func (w *Watcher) keep(ctx context.Context, kind converge.TriggerKind, source so
 	retry, reported := firstRetry, ""
 	for {
 		began := time.Now()
-		w.note(s, nil)
+		w.recordError(s, nil)
 		err := source.run(ctx, t)
 		if ctx.Err() != nil {
 			return
 		}
-		w.note(s, err)
+		w.recordError(s, err)
 		if time.Since(began) > lastRetry {
 			retry = firstRetry
 		}
@@ -175,7 +175,7 @@ func (w *Watcher) keep(ctx context.Context, kind converge.TriggerKind, source so
 	}
 }
 
-func (w *Watcher) note(s *state, err error) {
+func (w *Watcher) recordError(s *state, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s.Error = ""; err != nil {

@@ -34,7 +34,7 @@ func hear(t *testing.T, s source) *ear {
 	ctx, cancel := context.WithCancel(t.Context())
 	var done sync.WaitGroup
 	done.Go(func() {
-		err := s.run(ctx, teller{lost: func() { e.lost <- struct{}{} }, touch: func(names ...string) {
+		err := s.run(ctx, sink{lost: func() { e.lost <- struct{}{} }, touch: func(names ...string) {
 			for _, name := range names {
 				e.names <- name
 			}
@@ -208,7 +208,7 @@ type here struct {
 	ns int
 }
 
-func (h here) run(ctx context.Context, t teller) error {
+func (h here) run(ctx context.Context, t sink) error {
 	runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
 	if err := unix.Setns(h.ns, unix.CLONE_NEWNET); err != nil {
 		return err
@@ -284,7 +284,7 @@ func TestNetlinkOverflow(t *testing.T) {
 	var done sync.WaitGroup
 	done.Go(func() {
 		once := sync.OnceFunc(func() { close(blocked); <-free })
-		_ = here{n, ns}.run(ctx, teller{touch: func(...string) { once() }, lost: func() { lost <- struct{}{} }})
+		_ = here{n, ns}.run(ctx, sink{touch: func(...string) { once() }, lost: func() { lost <- struct{}{} }})
 	})
 	release := sync.OnceFunc(func() { close(free) })
 	t.Cleanup(func() { release(); cancel(); done.Wait() })

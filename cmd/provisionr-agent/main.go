@@ -8,7 +8,7 @@
 //	provisionr-agent undo     takes back a change, or an upgrade of the agent, that is not confirmed yet; watchdogs run it,
 //	                         and with boot the agent's unit does while an upgrade is not
 //
-// The agent says itself how many processors it may use: that the runtime follows changes of its control group costs a start.
+// The agent sets GOMAXPROCS itself, so the runtime's tracking of cgroup limits would only slow its start.
 //
 //go:debug updatemaxprocs=0
 package main
@@ -52,23 +52,21 @@ const (
 
 func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)) }
 
-// untilEnd is for what must not be left half done when the process is told to end. To listen costs threads, so what only
-// looks just ends.
-func untilEnd(ctx context.Context) (context.Context, context.CancelFunc) {
+// cancelOnSignal cancels the context on SIGTERM or SIGINT. Handling signals costs threads, so read-only commands do without.
+func cancelOnSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 }
 
-// stay sets the runtime for a process that stays.
-func stay() {
+// tuneForDaemon tunes the runtime for a long-running process.
+func tuneForDaemon() {
 	runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxProcs))
 	debug.SetGCPercent(gcPercent)
 	debug.SetMemoryLimit(memoryLimit)
 }
 
-// oneShot sets the runtime for a process that is about to end: it gains nothing from collecting garbage before the limit
-// on memory. To allow it a single processor would cost more than it saves: the runtime takes the processor from each call
-// that blocks, and gives it to another thread.
-func oneShot() {
+// tuneForOneShot tunes the runtime for a short-lived process: no garbage is collected below the memory limit. GOMAXPROCS=1 would be slower,
+// because every blocking call would hand the processor to another thread.
+func tuneForOneShot() {
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(memoryLimit)
 }
@@ -95,10 +93,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	var err error
 	switch flags.Arg(0) {
 	case "":
-		stay()
-		ctx, stop := untilEnd(ctx)
+		tuneForDaemon()
+		ctx, stop := cancelOnSignal(ctx)
 		defer stop()
-		err = keep(ctx, &h, stderr)
+		err = runAgent(ctx, &h, stderr)
 	case "status":
 		var s *agent.Status
 		if s, err = agent.ReadStatus(h); err == nil {
@@ -106,9 +104,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		}
 	case "check":
 		if *repeat > 0 {
-			stay()
+			tuneForDaemon()
 		} else {
-			oneShot()
+			tuneForOneShot()
 		}
 		var right bool
 		if right, err = agent.Check(ctx, &h, stdout); err == nil && *repeat > 0 {
@@ -118,7 +116,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			return exitDiffer
 		}
 	case "undo":
-		ctx, stop := untilEnd(ctx)
+		ctx, stop := cancelOnSignal(ctx)
 		defer stop()
 		var undone []string
 		undone, err = agent.Undo(ctx, &h, flags.Arg(1))
@@ -139,8 +137,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return exitOK
 }
 
-// keep runs the agent. journald adds the time to each line.
-func keep(ctx context.Context, h *host.Host, stderr io.Writer) error {
+// runAgent runs the agent. journald adds the time to each line.
+func runAgent(ctx context.Context, h *host.Host, stderr io.Writer) error {
 	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{
 		ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 			if len(groups) == 0 && a.Key == slog.TimeKey {
@@ -149,13 +147,13 @@ func keep(ctx context.Context, h *host.Host, stderr io.Writer) error {
 			return a
 		},
 	}))
-	// What gRPC has to say reaches the link as errors.
+	// gRPC's problems reach the link as errors, so its log is not needed.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	parts, err := agent.RealParts(h, logger)
 	if err != nil {
 		return err
 	}
-	// Not below the machine's root: it is this very process.
+	// The path refers to this process, so it is not under -root.
 	program, err := programs.Sum(&host.Host{Root: "/"}, "/proc/self/exe")
 	if err != nil {
 		return fmt.Errorf("cannot read the agent's own program: %w", err)

@@ -9,8 +9,8 @@ import (
 
 const inNamespace = "PROVISIONR_TEST_NAMESPACE"
 
-// InNamespace runs the whole test anew in a network namespace of its own, where it is root, and reports whether this is that run.
-// The other one has nothing left to do.
+// InNamespace reruns the test as root in a new network namespace. It returns true in that run, and false in the original one, which
+// should then return.
 func InNamespace(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(inNamespace) != "" {

@@ -208,7 +208,7 @@ func (d *download) Apply(ctx context.Context) error {
 	if d.want.Extract {
 		err = d.unpack(ctx, dir, base, part, own)
 	} else {
-		err = d.place(dir, base, part, own)
+		err = d.installFile(dir, base, part, own)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot make %s: %w", d.want.Path, err)
@@ -235,8 +235,8 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	return true, d.writeNote(dir, base)
 }
 
-// place puts a verified file in its place.
-func (d *download) place(dir *os.Root, base, part string, own host.Owner) error {
+// installFile puts a verified file in its place.
+func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) error {
 	if err := dir.Lchown(part, own.UID, own.GID); err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func syncDir(dir *os.Root) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// clean removes what earlier tries left beside the target, but for the part that is to be resumed.
+// clean removes leftovers of earlier attempts next to the target, except the partial download to be resumed.
 func clean(dir *os.Root, base, part string) error {
 	f, err := dir.Open(".")
 	if err != nil {

@@ -296,7 +296,7 @@ func (t *tree) link(name, target string) error {
 	return t.root.Lchown(name, t.owner.UID, t.owner.GID)
 }
 
-// head returns the first bytes of a file, from which the archive's kind is told.
+// head returns the first bytes of a file, which identify the archive format.
 func head(f *os.File) ([]byte, error) {
 	buf := make([]byte, 512)
 	n, err := f.ReadAt(buf, 0)

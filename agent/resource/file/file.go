@@ -132,7 +132,7 @@ func (f *file) Check(ctx context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource.
 func (f *file) Apply(ctx context.Context) error {
 	if f.want.Absent {
-		if err := f.begin(); err != nil {
+		if err := f.recordPendingWrite(); err != nil {
 			return err
 		}
 		if err := f.keepSmall(); err != nil {
@@ -146,7 +146,7 @@ func (f *file) Apply(ctx context.Context) error {
 	if err := f.resolve(); err != nil {
 		return err
 	}
-	if err := f.begin(); err != nil {
+	if err := f.recordPendingWrite(); err != nil {
 		return err
 	}
 	if err := f.notes.way(f.want.Path); err != nil {

@@ -60,8 +60,8 @@ func (f *file) sum() (string, error) {
 	return starts.Sum(f.want.Content), nil
 }
 
-// begin notes that the file will be written.
-func (f *file) begin() error {
+// recordPendingWrite notes that the file will be written.
+func (f *file) recordPendingWrite() error {
 	sum, err := f.sum()
 	if err != nil || sum == "" {
 		return err

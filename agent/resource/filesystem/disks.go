@@ -19,7 +19,7 @@ import (
 type disk struct {
 	// name is the kernel's, as vdb. It may be another disk's after a boot.
 	name, serial string
-	// number in hardware.disks, where the server has told the disk; else 0.
+	// number is the disk's position in hardware.disks if the server identified it, or 0.
 	number int
 }
 
@@ -137,8 +137,8 @@ func sortDisks(list []disk) {
 	})
 }
 
-// own returns the names of the disks that the system is on.
-func own(h *host.Host, mounted []mount) (map[string]bool, error) {
+// systemDisks returns the names of the disks that the system is on.
+func systemDisks(h *host.Host, mounted []mount) (map[string]bool, error) {
 	root, err := h.Open()
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ type filesystem struct {
 	// all are those of the pool.
 	all     []*agentv1.Filesystem
 	records *records
-	// kind is the type, label the one that tells our file systems from others.
+	// kind is the file system type. The label marks the file system as ours.
 	kind, label string
 	unit        string
 	after       []string
@@ -173,7 +173,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 	case !p.mounted:
 		return units.Start(ctx, f.unit)
 	case before != "":
-		// Mounted with other options: a reload of a mount unit mounts it anew in place.
+		// The options differ. Reloading a mount unit remounts it in place.
 		return units.ReloadOrRestart(ctx, f.unit)
 	}
 	return nil

@@ -51,7 +51,7 @@ func (f *filesystem) make(ctx context.Context, p *plan) error {
 	return f.records.put(f.want.Path, record{Disk: p.identity, UUID: p.uuid, Made: true})
 }
 
-// mkfs returns the command that makes a file system. Each is told to do it without asking: we have looked ourselves.
+// mkfs returns the command that creates a file system. It does not prompt, since the disk has already been checked.
 func mkfs(kind, label, uuid, device string) host.Command {
 	c := host.Command{Path: "mkfs." + kind, Timeout: mkfsTimeout}
 	switch kind {

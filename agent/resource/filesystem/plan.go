@@ -118,7 +118,7 @@ func (f *filesystem) mountedAt(mounted []mount) *mount {
 
 // disk returns the kernel's name of the disk, or "" where it is not there. The system's own are refused.
 func (f *filesystem) disk(mounted []mount) (string, error) {
-	system, err := own(f.host, mounted)
+	system, err := systemDisks(f.host, mounted)
 	if err != nil {
 		return "", err
 	}
@@ -148,7 +148,7 @@ func (f *filesystem) disk(mounted []mount) (string, error) {
 	return name, nil
 }
 
-// identity tells a disk from others: by its serial, where it has one, for the kernel's name may be another disk's after a boot.
+// identity identifies a disk, by serial number if possible, because kernel names can change at boot.
 func (f *filesystem) identity(name string) (string, error) {
 	root, err := f.host.Open()
 	if err != nil {

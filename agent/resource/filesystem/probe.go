@@ -61,7 +61,7 @@ func empty(b []byte) bool {
 	return bytes.Count(b, []byte{0}) == len(b)
 }
 
-// signature is where bytes are that tell a type. The list is that of libblkid for what is met on disks of servers.
+// signature is a magic number and its offset. The list is libblkid's, limited to formats found on servers.
 type signature struct {
 	at    int
 	bytes string
@@ -81,7 +81,7 @@ var signatures = []signature{
 	{512, "EFI PART", "partition table"}, {4096, "EFI PART", "partition table"},
 }
 
-// identify tells what begins with head, which has edge octets. What it does not know has an empty type.
+// identify recognizes a format from the first edge bytes of a device. An unknown format has an empty type.
 func identify(head []byte) found {
 	for _, s := range signatures {
 		if string(head[s.at:s.at+len(s.bytes)]) == s.bytes {
@@ -103,7 +103,7 @@ func identify(head []byte) found {
 	return found{Type: "partition table"}
 }
 
-// extType tells ext4 from its ancestors by a feature that they have not: extents, or 64 bit (ext4 disk layout, s_feature_incompat).
+// extType distinguishes ext4 from ext2 and ext3 by the extents and 64bit features (ext4 disk layout, s_feature_incompat).
 func extType(head []byte) string {
 	const extents, wide = 0x40, 0x80
 	switch {

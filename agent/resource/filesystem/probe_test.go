@@ -117,7 +117,7 @@ func TestDisks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	system, err := own(&m.host, mounted)
+	system, err := systemDisks(&m.host, mounted)
 	if err != nil || !system["vdd"] {
 		t.Errorf("own disks %v, %v", system, err)
 	}

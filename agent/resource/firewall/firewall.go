@@ -49,7 +49,7 @@ WantedBy=sysinit.target
 
 // New returns the resource for the firewall.
 func New(s *desired.State, h *host.Host) []converge.Resource {
-	return []converge.Resource{&firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: look}}
+	return []converge.Resource{&firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}}
 }
 
 type firewall struct {
@@ -87,7 +87,7 @@ func (f *firewall) Triggers() []converge.Trigger {
 // Units implements converge.UnitReader.
 func (f *firewall) Units() []string { return []string{unit} }
 
-// render makes the rules anew where something went into them that is new.
+// render regenerates the rules if their inputs have changed.
 func (f *firewall) render() error {
 	var e exits
 	var err error

@@ -63,8 +63,8 @@ type loaded struct {
 	members map[string][]netip.Addr
 }
 
-// look asks the kernel for our table; nil if there is none.
-func look() (*loaded, error) {
+// readKernelTable asks the kernel for our table; nil if there is none.
+func readKernelTable() (*loaded, error) {
 	l, err := snapshot()
 	if err != nil {
 		return nil, fmt.Errorf("cannot ask the kernel for the firewall: %w", err)
@@ -143,7 +143,7 @@ func (d *digest) sum() string {
 // maxAttribute is the highest attribute that anything here looks at.
 const maxAttribute = 10
 
-// object is what a message tells of one thing in our table, by attribute.
+// object holds the netlink attributes of one item in our table.
 type object [maxAttribute + 1][]byte
 
 func (o *object) text(attribute uint16) string { return string(bytes.TrimRight(o[attribute], "\x00")) }

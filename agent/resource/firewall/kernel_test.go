@@ -68,7 +68,7 @@ func TestKernel(t *testing.T) {
 	off := state(nil)
 	off.Pool.Firewall.Enabled = false
 	settle(t, New(off, &h)[0].(*firewall), "exists, wanted absent")
-	if now, err := look(); now != nil || err != nil {
+	if now, err := readKernelTable(); now != nil || err != nil {
 		t.Errorf("the table stayed: %v, %v", now, err)
 	}
 }

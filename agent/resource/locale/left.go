@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// notePath has the file that said the machine's own locale.
+// notePath stores the machine's original locale file.
 const notePath = conffile.StateDir + "/locale.json"
 
 // left gives the machine its own LANG back. The locale that was generated stays: others may use it by now.

@@ -164,7 +164,7 @@ func (r *locale) exists() (bool, error) {
 	return archived(f, name)
 }
 
-// generate has the locale made from the distribution's sources.
+// generate compiles the locale from the distribution's sources.
 func (r *locale) generate(ctx context.Context) error {
 	supported, err := conffile.Read(r.host, supportedPath, maxGen)
 	if err != nil {

@@ -15,7 +15,7 @@ func (n *network) Interrupts(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer c.Close()
-	s, err := n.look(c)
+	s, err := n.readSituation(c)
 	if err != nil {
 		return "", err
 	}

@@ -32,7 +32,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 
 type network struct {
 	host *host.Host
-	// address tells which interface is the machine's own.
+	// address identifies the machine's primary interface.
 	address string
 	want    config
 	pool    *starts.Pool
@@ -56,8 +56,8 @@ type situation struct {
 	change change
 }
 
-// look asks kernel and files.
-func (n *network) look(c *rtnl.Conn) (*situation, error) {
+// readSituation asks kernel and files.
+func (n *network) readSituation(c *rtnl.Conn) (*situation, error) {
 	if n.broken != nil {
 		return nil, n.broken
 	}
@@ -65,7 +65,7 @@ func (n *network) look(c *rtnl.Conn) (*situation, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := own(c, n.address, before.Link)
+	now, err := primaryLink(c, n.address, before.Link)
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +77,8 @@ func (n *network) look(c *rtnl.Conn) (*situation, error) {
 	return &situation{now: now, before: before, file: m.file(file, now.link.Name, n.want), change: diff(now, n.want, before)}, nil
 }
 
-// own finds the interface that has the machine's address, or the one that was changed before.
-func own(c *rtnl.Conn, address, name string) (live, error) {
+// primaryLink finds the interface that has the machine's address, or the one that was changed before.
+func primaryLink(c *rtnl.Conn, address, name string) (live, error) {
 	links, err := c.Links()
 	if err != nil {
 		return live{}, err
@@ -137,7 +137,7 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	defer c.Close()
-	s, err := n.look(c)
+	s, err := n.readSituation(c)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -232,7 +232,7 @@ func (n *network) Apply(context.Context) error {
 		return err
 	}
 	defer c.Close()
-	s, err := n.look(c)
+	s, err := n.readSituation(c)
 	if err != nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func (n *network) Undo(context.Context) (converge.Undo, error) {
 		return converge.Undo{}, err
 	}
 	defer c.Close()
-	s, err := n.look(c)
+	s, err := n.readSituation(c)
 	if err != nil {
 		return converge.Undo{}, err
 	}

@@ -92,7 +92,7 @@ func (s *selinux) Check(context.Context) (converge.Diff, error) {
 	if configured != s.mode {
 		lines = append(lines, selinuxConf+":", "-SELINUX="+configured, "+SELINUX="+s.mode)
 	}
-	// Disabling and enabling take a boot, which RebootRequired tells of: only the modes of an active SELinux change at once.
+	// Enabling or disabling needs a reboot, which RebootRequired reports. Only the mode of an active SELinux changes at once.
 	if running != s.mode && running != "disabled" && s.mode != "disabled" {
 		lines = append(lines, "-running "+running, "+running "+s.mode)
 	}
@@ -177,8 +177,7 @@ func (a *apparmor) running() (bool, error) {
 	return param == "Y", nil
 }
 
-// Check implements converge.Resource. A machine whose boot loader has been told waits for its boot: it is as desired, and
-// RebootRequired says what is missing.
+// Check implements converge.Resource. Once the boot loader is configured, there is no difference; RebootRequired reports the rest.
 func (a *apparmor) Check(context.Context) (converge.Diff, error) {
 	running, err := a.running()
 	// A file of ours that says otherwise counts at the next boot.

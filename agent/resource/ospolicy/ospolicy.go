@@ -19,7 +19,7 @@ const (
 	header      = "// Managed by provisionr-agent.\n"
 )
 
-// New returns one resource for each part of the policy that the pool has, and what takes back those that it had.
+// New returns a resource for each part of the pool's policy, and resources that revert removed parts.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	p := s.Pool.GetOsPolicy()
 	fedora := s.Machine.GetOs().GetDistribution() == "fedora"
@@ -70,7 +70,7 @@ func newUpgrades(h *host.Host, mode string, fedora bool) *upgrades {
 	return u
 }
 
-// leftUpgrades takes back what was written while the pool had a policy; nil where nothing was.
+// leftUpgrades reverts the files of a removed upgrade policy. It returns nil if there are none.
 func leftUpgrades(h *host.Host, fedora bool) *upgrades {
 	u := newUpgrades(h, "off", fedora)
 	u.file.Absent = true
@@ -115,7 +115,7 @@ func origins(mode string) []byte {
 	return []byte(b.String())
 }
 
-// dnfAutomatic has the timer fetch upgrades; see periodic.
+// dnfAutomatic configures the timer to download upgrades; see periodic.
 func dnfAutomatic(mode string) []byte {
 	kind := map[string]string{"security": "security", "all": "default"}[mode]
 	return []byte("# Managed by provisionr-agent.\n[commands]\nupgrade_type = " + kind + "\ndownload_updates = yes\napply_updates = no\nreboot = never\n\n[emitters]\nemit_via = stdio\n")

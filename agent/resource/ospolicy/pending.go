@@ -31,9 +31,8 @@ const (
 	maxNamed = 8
 )
 
-// pending are the upgrades that the policy wants and the machine does not have yet. Which these are, and how they are installed, is
-// up to the system's own program and its rules; when, is up to the machine's turn. The question takes a while, and fetches what
-// is to be installed: it is asked in a unit of its own, and the answer's file tells of itself.
+// pending installs outstanding upgrades in the machine's turn. The system's own tool selects and installs them. Finding and
+// downloading them is slow, so that runs in a separate unit, whose output file triggers a check.
 type pending struct {
 	host *host.Host
 	// conf is the policy's file, without which nothing is asked.

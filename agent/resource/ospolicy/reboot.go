@@ -19,9 +19,8 @@ const (
 	containerPath = "/run/systemd/container"
 )
 
-// RebootRequired says why the machine needs a boot, in a line for people; it is empty where it needs none. It reads what
-// packages of Debian leave in /run/reboot-required, whether a newer kernel than the running one is installed, and whether
-// SELinux or AppArmor wait for a boot, but for machines that share their host's kernel. It runs no program.
+// RebootRequired returns a one-line reason why the machine needs a reboot, or "". It looks for /run/reboot-required and, except in
+// containers, for a newer kernel and pending SELinux or AppArmor changes. It runs no program.
 func RebootRequired(h *host.Host) string {
 	var reasons []string
 	if conffile.Exists(h, requiredPath) {
@@ -58,9 +57,9 @@ func bootTime(h *host.Host) time.Time {
 	return time.Now().Add(-d)
 }
 
-// since reports whether a file has changed after a time. What was there when the machine booted, and does not count now, will not
+// changedSince reports whether a file has changed after a time. What was there when the machine booted, and does not count now, will not
 // count after the next boot either.
-func since(h *host.Host, name string, booted time.Time) bool {
+func changedSince(h *host.Host, name string, booted time.Time) bool {
 	st, err := h.StatPlain(h.Resolve(name))
 	return err == nil && time.Unix(st.Ctim.Unix()).After(booted)
 }
@@ -79,7 +78,7 @@ func newestKernel(h *host.Host, running string, booted time.Time) string {
 	best := running
 	for _, name := range names {
 		// What a removed kernel leaves behind has no list of its modules.
-		if flavour(name) == flavour(running) && compare(name, best) > 0 && since(h, modulesDir+"/"+name+"/modules.builtin", booted) {
+		if flavour(name) == flavour(running) && compare(name, best) > 0 && changedSince(h, modulesDir+"/"+name+"/modules.builtin", booted) {
 			best = name
 		}
 	}
@@ -115,13 +114,13 @@ func numbers(s string) []string {
 func lsmReasons(h *host.Host, booted time.Time) []string {
 	var reasons []string
 	grub, err := value(h, apparmorGrub)
-	if param, err2 := value(h, apparmorParam); err == nil && err2 == nil && grub != "" && since(h, apparmorGrub, booted) {
+	if param, err2 := value(h, apparmorParam); err == nil && err2 == nil && grub != "" && changedSince(h, apparmorGrub, booted) {
 		if on := strings.Contains(grub, "apparmor=1"); on != (param == "Y") {
 			reasons = append(reasons, map[bool]string{true: "AppArmor is to be enabled", false: "AppArmor is to be disabled"}[on])
 		}
 	}
 	conf, err := value(h, selinuxConf)
-	if err != nil || !since(h, selinuxConf, booted) {
+	if err != nil || !changedSince(h, selinuxConf, booted) {
 		return reasons
 	}
 	enforce, err := value(h, selinuxEnforce)

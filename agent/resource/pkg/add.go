@@ -23,7 +23,7 @@ const (
 	maxStates  = 16 << 20
 )
 
-// add has apt fetch what is not in its cache, and gives all packages to dpkg in one go.
+// add downloads missing archives with apt and installs all packages in one dpkg run.
 func (a *apt) add(ctx context.Context, j *journal, adds []stanza) error {
 	missing, err := a.missing(adds)
 	if err != nil {
@@ -92,7 +92,7 @@ func (a *apt) checksum(name string, h hash.Hash) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), err
 }
 
-// markAutomatic has apt know which packages came only as dependencies, as apt-get itself would (apt-mark(8)).
+// markAutomatic marks dependencies as automatically installed, as apt-get would (apt-mark(8)).
 func (a *apt) markAutomatic(j *journal) error {
 	content, err := conffile.Read(a.host, statesPath, maxStates)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

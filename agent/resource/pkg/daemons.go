@@ -65,7 +65,7 @@ func (d *daemons) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: "installed, and not started yet: " + strings.Join(names, ", ")}, nil
 }
 
-// Apply implements converge.Resource. A daemon that does not come up is told of once: nobody asked for it by name.
+// Apply implements converge.Resource. A daemon that fails to start is reported only once, since the manifest does not list it.
 func (d *daemons) Apply(ctx context.Context) error {
 	names, err := d.waiting()
 	if err != nil {

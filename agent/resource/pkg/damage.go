@@ -21,9 +21,8 @@ const (
 	emptyMD5   = "d41d8cd98f00b204e9800998ecf8427e"
 )
 
-// damaged returns the packages of an interrupted transaction whose files are not what was unpacked: those of the journal,
-// and those that dpkg unpacked since. A file that is missing is not counted: dpkg's status is written after the names of a
-// package's files are, and the machine may be told to leave some out (path-exclude, dpkg(1)).
+// damaged returns the packages with corrupt files among those in the journal or unpacked since. Missing files do not count: dpkg
+// creates files before it updates its status, and may be configured to skip some (path-exclude, dpkg(1)).
 func (a *apt) damaged(j *journal) ([]string, error) {
 	lists, err := conffile.List(a.host, infoDir, "*.list")
 	if err != nil {

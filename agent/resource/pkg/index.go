@@ -48,7 +48,7 @@ func (a *apt) putOffIndex() (func(context.Context) error, error) {
 	}, nil
 }
 
-// statusTime tells versions of dpkg's status file apart.
+// statusTime identifies a version of dpkg's status file.
 func (a *apt) statusTime() syscall.Timespec {
 	st, err := conffile.Stat(a.host, statusPath)
 	if err != nil {

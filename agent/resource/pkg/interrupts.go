@@ -28,7 +28,7 @@ func (p *packages) Interrupts(ctx context.Context) (string, error) {
 	}
 	replaced := c.replaced()
 	if len(replaced) == 0 && len(c.install) > 0 {
-		// One that cannot be installed as things are is Apply's to tell.
+		// Apply reports a package that cannot be installed.
 		if replaced, err = p.manager.others(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
 			return "", nil
 		}

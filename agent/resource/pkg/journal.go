@@ -37,7 +37,7 @@ type journal struct {
 	Before []converge.SavedFile `json:"before,omitempty"`
 }
 
-// bootID is empty where the kernel tells none.
+// bootID returns the kernel's boot ID, or "".
 func bootID(h *host.Host) string {
 	id, err := conffile.Read(h, bootIDPath, 64)
 	if err != nil {
@@ -182,8 +182,8 @@ func (a *apt) unfinished() ([]string, error) {
 	return names, nil
 }
 
-// reinstall unpacks packages anew, held ones in the version that they have. The archives in the cache may be damaged as well:
-// they are fetched again where it failed.
+// reinstall reinstalls packages, keeping the version of held ones. If that fails, it downloads them again, since the cached archives
+// may be damaged too.
 func (a *apt) reinstall(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil

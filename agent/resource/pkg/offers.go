@@ -12,8 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// offers reads the repository's own lists: what apt-cache policy says of versions does not tell archives with one version
-// apart.
+// offers reads the repository's lists directly, because apt-cache policy does not distinguish archives with the same version.
 func (a *apt) offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error) {
 	if err := a.freshen(ctx); err != nil {
 		return nil, err

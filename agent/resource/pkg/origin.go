@@ -146,8 +146,8 @@ func (p *packages) choose(c *change, in *installed, name, repository string, off
 	return nil
 }
 
-// note remembers what came from where, and which holds will be ours.
-func (p *packages) note(ctx context.Context, c *change) error {
+// recordOrigins remembers what came from where, and which holds will be ours.
+func (p *packages) recordOrigins(ctx context.Context, c *change) error {
 	if len(c.from)+len(c.hold) == 0 {
 		return nil
 	}

@@ -194,7 +194,7 @@ func (p *packages) carryOut(ctx context.Context, c *change) error {
 			return errors.Join(err, p.protect(ctx, c, err))
 		}
 	}
-	if err := p.note(ctx, c); err != nil {
+	if err := p.recordOrigins(ctx, c); err != nil {
 		return err
 	}
 	if len(c.hold)+len(c.release) == 0 {

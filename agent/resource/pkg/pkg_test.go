@@ -130,7 +130,7 @@ func newMachine(t *testing.T) *machine {
 	m.write(manDBFlag, "")
 	m.write(listsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "")
 	m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {
-		mine, err := ours(&m.host)
+		mine, err := policyIsOurs(&m.host)
 		if !mine || err != nil {
 			t.Errorf("%s runs without the policy: %v", call.Line, err)
 		}

@@ -55,8 +55,8 @@ exit 101
 
 const maxPolicy = 64 << 10
 
-// ours reports whether the policy in place is ours.
-func ours(h *host.Host) (bool, error) {
+// policyIsOurs reports whether the policy in place is ours.
+func policyIsOurs(h *host.Host) (bool, error) {
 	content, err := conffile.Read(h, policyPath, maxPolicy)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -66,13 +66,13 @@ func ours(h *host.Host) (bool, error) {
 
 // leftover reports whether a transaction ended without taking its policy away.
 func leftover(h *host.Host) bool {
-	mine, err := ours(h)
+	mine, err := policyIsOurs(h)
 	return mine || err == nil && conffile.Exists(h, policySaved)
 }
 
 // deny puts our policy in place and returns what takes it away again.
 func deny(h *host.Host) (allow func() error, err error) {
-	mine, err := ours(h)
+	mine, err := policyIsOurs(h)
 	if err != nil {
 		return nil, fmt.Errorf("cannot keep services down: %w", err)
 	}
@@ -105,7 +105,7 @@ func forgetRan(h *host.Host) error {
 
 // allowServices restores what was before deny. It is safe to repeat, also after a crash.
 func allowServices(h *host.Host) error {
-	mine, err := ours(h)
+	mine, err := policyIsOurs(h)
 	switch {
 	case err != nil:
 	case conffile.Exists(h, policySaved):

@@ -151,7 +151,7 @@ func (a *apt) release(names []string, list string) (signed, plain bool, err erro
 	return signed, !strings.Contains(head, "\nNotAutomatic: yes"), nil
 }
 
-// configDecides reports whether apt's configuration has a say in what is installed, or must be told of it.
+// configDecides reports whether apt's configuration affects what is installed or has hooks that must run.
 func (a *apt) configDecides() (bool, error) {
 	names, err := conffile.List(a.host, "/etc/apt/apt.conf.d", "*")
 	if err != nil {

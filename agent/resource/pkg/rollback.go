@@ -95,7 +95,7 @@ func (a *apt) infoFiles(name string) ([]string, error) {
 	return files, err
 }
 
-// rollBack has dpkg's database say what it said before the transaction: its packages are to be added anew.
+// rollBack restores dpkg's database to its state before the transaction, whose packages must then be reinstalled.
 func (a *apt) rollBack(j *journal) error {
 	var gone []string
 	for _, name := range j.Packages {

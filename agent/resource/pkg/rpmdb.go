@@ -52,7 +52,7 @@ func (d *dnf) packages(ctx context.Context) (*installed, error) {
 	}
 	first, rest, _ := bytes.Cut(content, []byte("\n"))
 	if string(first) != key {
-		if rest, err = d.ask(ctx); err != nil {
+		if rest, err = d.queryRPM(ctx); err != nil {
 			return nil, err
 		}
 		// Reading may have touched the database: sqlite folds its log in.
@@ -68,8 +68,8 @@ func (d *dnf) packages(ctx context.Context) (*installed, error) {
 	return d.db.last, nil
 }
 
-// ask runs rpm. Its output is longer than what a Result keeps, and goes through a file.
-func (d *dnf) ask(ctx context.Context) ([]byte, error) {
+// queryRPM runs rpm. Its output is longer than what a Result keeps, and goes through a file.
+func (d *dnf) queryRPM(ctx context.Context) ([]byte, error) {
 	const raw = conffile.StateDir + "/rpm-query"
 	if err := d.host.MkdirAll(conffile.StateDir, 0o700); err != nil {
 		return nil, err

@@ -152,7 +152,7 @@ func (p *proxy) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: text}, err
 }
 
-// Apply implements converge.Resource. Systemd takes up its default environment when it is reloaded.
+// Apply implements converge.Resource. systemd rereads its default environment on reload.
 func (p *proxy) Apply(ctx context.Context) error {
 	err := p.set.Apply(func() error { return p.host.Units.DaemonReload(ctx) })
 	if err != nil || !p.dnf {

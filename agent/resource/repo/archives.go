@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// askEvery is when apt is asked again although nothing changed, later by up to askSpread, which is different for each
-	// machine. The system's own daily update does not tell what failed.
+	// askEvery is the interval of apt updates when no source changes, plus a per-machine offset of up to askSpread. The system's own
+	// daily update does not report failures.
 	askEvery  = 24 * time.Hour
 	askSpread = 6 * time.Hour
 	// askAgain is how long a refusal stands while the sources stay as they are.
 	askAgain = 10 * time.Minute
 )
 
-// archives has apt read every source, the system's own included: after one changed, and about once a day. Nothing comes after
-// it: what packages need, their own resource fetches.
+// archives updates apt's lists after a source changes and about once a day. Nothing depends on it, because the package resource
+// fetches lists when it needs them.
 type archives struct {
 	host  *host.Host
 	every time.Duration

@@ -54,7 +54,7 @@ func (r *sources) join(w *wanted, others []reading) {
 	w.source.Content = []byte(text)
 }
 
-// first returns the source that reads a suite of an archive before all others, be it by way of a mirror; nil if none does.
+// first returns the first source that reads an archive's suite, directly or through a mirror, or nil.
 func (r *sources) first(others []reading, uri, suite string) *reading {
 	mirror := r.mirrors.rewrite(uri)
 	at := slices.IndexFunc(others, func(o reading) bool { return o.has(uri, suite) || o.has(mirror, suite) })

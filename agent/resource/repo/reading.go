@@ -20,7 +20,7 @@ type reading struct {
 	partial bool
 }
 
-// has reports whether a suite of an archive is read. Apt tells archives apart by what is written, but for a slash at the end.
+// has reports whether an archive's suite is read. apt compares URIs literally, ignoring a trailing slash.
 func (s *reading) has(uri, suite string) bool {
 	return slices.Contains(s.suites, suite) && slices.ContainsFunc(s.uris, func(u string) bool {
 		return strings.TrimRight(u, "/") == strings.TrimRight(uri, "/")

@@ -151,10 +151,10 @@ func (r *sources) Apply(ctx context.Context) error {
 	if err := r.refresh(); err != nil {
 		return errors.Join(append(failed, err)...)
 	}
-	return errors.Join(append(failed, r.place(ctx))...)
+	return errors.Join(append(failed, r.installReadable(ctx))...)
 }
 
-// keyPath is where a key lies. Apt tells by the ending whether it is armoured (sources.list(5), Signed-By).
+// keyPath returns the path of a key. apt infers from the extension whether it is armoured (sources.list(5), Signed-By).
 func (r *sources) keyPath(name string, key []byte) string {
 	ending := ".gpg"
 	if strings.HasPrefix(strings.TrimSpace(string(key)), armourHead) {

@@ -27,15 +27,15 @@ const (
 
 type file = conffile.File
 
-// place puts what the package manager can read in place. What it cannot read stays as it was.
-func (r *sources) place(ctx context.Context) error {
+// installReadable puts what the package manager can read in place. What it cannot read stays as it was.
+func (r *sources) installReadable(ctx context.Context) error {
 	var failed []error
 	var files []file
 	refused := make(map[string]bool)
 	for _, w := range r.wanted {
 		err := w.err
 		if err == nil {
-			err = r.try(ctx, w)
+			err = r.testRepository(ctx, w)
 		}
 		if err == nil {
 			files = append(files, w.files()...)
@@ -81,9 +81,8 @@ func (r *sources) owner(name string) string {
 	return base
 }
 
-// try has the package manager read a repository by itself, with its own key. One that it reads already needs no trial: what
-// else changes must not depend on the network.
-func (r *sources) try(ctx context.Context, w *wanted) (err error) {
+// testRepository tests a repository in isolation with its own key. One already in use is skipped, so that other changes need no network.
+func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 	if read, err := r.reads(w); err != nil || read {
 		return err
 	}
@@ -154,7 +153,7 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// together has apt tell whether its sources could be read with files of ours in place.
+// together tests whether apt would accept its sources with our files in place.
 func (r *sources) together(ctx context.Context, files []file) error {
 	err := together(ctx, r.host, r.layout, files)
 	if err == nil {
@@ -169,7 +168,7 @@ func (r *sources) together(ctx context.Context, files []file) error {
 	return errs.New(errs.KindOf(err), "the repositories stay as they were: %w; %s", err, strings.Join(beside, ", ")).WithHint("%s", errs.HintOf(err))
 }
 
-// together has apt tell whether its sources could be read with files in place: where two contradict each other it reads none.
+// together tests whether apt would accept its sources with the files in place. If two conflict, apt reads none.
 func together(ctx context.Context, h *host.Host, l layout, files []file) (err error) {
 	if l.name == dnfLayout.name || len(files) == 0 {
 		return nil

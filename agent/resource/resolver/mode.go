@@ -37,7 +37,7 @@ type facts struct {
 	conf string
 	// uplinks is the content of /run/systemd/resolve/resolv.conf.
 	uplinks string
-	// manager is NetworkManager's own copy of what it would write; told says that it was told by us not to.
+	// manager is NetworkManager's private copy of resolv.conf. If told is set, we have configured it not to write the real one.
 	manager string
 	told    bool
 	// interfaces is what resolvconf was given for each interface.
@@ -48,7 +48,7 @@ type facts struct {
 	hasHead, hasSettings bool
 }
 
-// detect decides how the machine resolves names. Who writes resolv.conf is told by where it leads to, and by its first lines.
+// detect determines how the machine resolves names, from the link target and first lines of resolv.conf.
 func detect(f facts) mode {
 	if f.resolvedRuns {
 		switch {
@@ -132,7 +132,7 @@ func dropIn(zones []string) []byte {
 	return []byte(b.String())
 }
 
-// leaveConf tells NetworkManager that resolv.conf is not its (NetworkManager.conf(5)). It goes on to write its own copy.
+// leaveConf stops NetworkManager from writing resolv.conf (NetworkManager.conf(5)). It still writes its private copy.
 const leaveConf = "# Managed by provisionr-agent.\n[main]\nrc-manager=unmanaged\n"
 
 // withLine returns a text with one more line, after all that is there; the same text where it has the line.

@@ -70,10 +70,10 @@ func (r *resolver) Units() []string { return []string{unit} }
 type plan struct {
 	// record is the file of upstreams; nil where none are known.
 	record *conffile.File
-	// told are files that who resolves, or who writes resolv.conf, reads; nil where there is nobody. Reload makes it do so.
+	// told holds the configuration of the resolver or of the program that writes resolv.conf, if any. A reload applies it.
 	told   *conffile.Set
 	reload func(ctx context.Context) error
-	// stale says that what was told before has not come into effect.
+	// stale means that this configuration was written but is not in effect.
 	stale string
 	// conf is /etc/resolv.conf where nobody else writes it.
 	conf *conffile.File
@@ -121,7 +121,7 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 	return p, nil
 }
 
-// update has resolvconf write resolv.conf anew.
+// update runs resolvconf to regenerate resolv.conf.
 func (r *resolver) update(ctx context.Context) error {
 	_, err := command.Run(ctx, r.host, host.Command{Path: "resolvconf", Args: []string{"-u"}})
 	return err
@@ -157,8 +157,8 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale)...)}, nil
 }
 
-// Apply implements converge.Resource. The upstreams are recorded first: afterwards nothing else tells them. Who writes
-// resolv.conf is told to leave it before it is written here.
+// Apply implements converge.Resource. It first records the upstream servers, which are lost afterwards, then disables any other
+// writer of resolv.conf, and then writes the file.
 func (r *resolver) Apply(ctx context.Context) error {
 	p, err := r.plan(ctx)
 	if err != nil {
@@ -215,7 +215,7 @@ func (r *resolver) facts(ctx context.Context) (facts, error) {
 	}
 	conf := confPath
 	if f.target != "" {
-		conf = follow(f.target)
+		conf = resolveLink(f.target)
 	}
 	for _, file := range []struct {
 		path   string
@@ -258,8 +258,8 @@ func (r *resolver) interfaces(f *facts) error {
 	return nil
 }
 
-// follow returns where a link in /etc leads to; what leads out of the root ends at it.
-func follow(target string) string {
+// resolveLink returns where a link in /etc leads to; what leads out of the root ends at it.
+func resolveLink(target string) string {
 	if strings.HasPrefix(target, "/") {
 		return target
 	}

@@ -15,14 +15,14 @@ import (
 func (s *service) Interrupts(ctx context.Context) (string, error) {
 	fresh, err := s.New(ctx)
 	if err != nil || !fresh {
-		return s.own(ctx)
+		return s.ownInterruption(ctx)
 	}
 	what, err := s.peers.left.Interrupts(ctx)
 	for _, other := range s.peers.services {
 		if what != "" || err != nil {
 			break
 		}
-		what, err = other.own(ctx)
+		what, err = other.ownInterruption(ctx)
 	}
 	return what, err
 }
@@ -54,12 +54,12 @@ func (p *peers) write(ctx context.Context) (wrote bool, err error) {
 	return wrote, nil
 }
 
-// own says what happens to the service itself, if it runs, and to the instances of a template.
-func (s *service) own(ctx context.Context) (string, error) {
+// ownInterruption says what happens to the service itself, if it runs, and to the instances of a template.
+func (s *service) ownInterruption(ctx context.Context) (string, error) {
 	if host.IsTemplate(s.want.Name) {
 		for _, other := range s.peers.services {
 			if templateOf(other.want.Name) == s.want.Name {
-				if what, err := other.own(ctx); what != "" || err != nil {
+				if what, err := other.ownInterruption(ctx); what != "" || err != nil {
 					return what, err
 				}
 			}

@@ -207,7 +207,7 @@ func (s *service) changed(now map[string]string) ([]string, error) {
 	for _, unit := range s.units {
 		own = append(own, contentPath(unit.Name), overridePath(unit.Name))
 	}
-	left, err := s.left(now, own)
+	left, err := s.droppedFiles(now, own)
 	if err != nil {
 		return nil, err
 	}
@@ -215,8 +215,8 @@ func (s *service) changed(now map[string]string) ([]string, error) {
 	return s.starts.Changed(s.want.Name, now, own...)
 }
 
-// left returns the files, other than its own, that the unit was started with, that the manifest has no more, and that are others now.
-func (s *service) left(now map[string]string, own []string) ([]string, error) {
+// droppedFiles returns the files, other than its own, that the unit was started with, that the manifest has no more, and that are others now.
+func (s *service) droppedFiles(now map[string]string, own []string) ([]string, error) {
 	known, err := s.starts.Units()
 	if err != nil {
 		return nil, err
@@ -387,7 +387,7 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 	}
 	switch {
 	case !up:
-		err = s.begin(ctx)
+		err = s.startUnit(ctx)
 	case why != "":
 		// A changed unit file that another resource wrote needs to be read before.
 		if slices.ContainsFunc(s.want.RestartOn, isUnitFile) {
@@ -400,7 +400,7 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 		return nil
 	}
 	if err == nil {
-		err = s.settle(ctx)
+		err = s.waitUntilStarted(ctx)
 	}
 	if err != nil {
 		return s.explain(ctx, err)
@@ -408,8 +408,8 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 	return s.starts.Put(s.want.Name, now)
 }
 
-// begin starts a unit that does not run. Systemd starts no socket whose service runs already: that is started anew.
-func (s *service) begin(ctx context.Context) error {
+// startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.
+func (s *service) startUnit(ctx context.Context) error {
 	behind, err := s.behind(ctx)
 	if err == nil && behind != "" {
 		err = s.host.Units.Stop(ctx, behind)
@@ -452,8 +452,8 @@ func (s *service) startAgain(ctx context.Context, cause error) error {
 	return s.host.Units.Start(ctx, s.want.Name)
 }
 
-// settle waits until the unit is active, or has done its work.
-func (s *service) settle(ctx context.Context) error {
+// waitUntilStarted waits until the unit is active, or has done its work.
+func (s *service) waitUntilStarted(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	tick := time.NewTicker(pollEvery)

@@ -190,7 +190,7 @@ func (c *certificates) Apply(ctx context.Context) error {
 	}
 	var asked error
 	if c.due(in, keys) != "" {
-		fresh, err := c.ask(ctx, keys)
+		fresh, err := c.requestCertificates(ctx, keys)
 		if err != nil {
 			asked = errs.New(errs.KindOf(err), "cannot certify the host keys: %w", err)
 		} else {
@@ -215,8 +215,8 @@ func (c *certificates) Apply(ctx context.Context) error {
 	return errors.Join(asked, err)
 }
 
-// ask has the keys certified, and remembers the answer before it is used.
-func (c *certificates) ask(ctx context.Context, keys []hostKey) (*issued, error) {
+// requestCertificates requests certificates for the keys and stores them before they are used.
+func (c *certificates) requestCertificates(ctx context.Context, keys []hostKey) (*issued, error) {
 	var lines []string
 	for _, k := range keys {
 		lines = append(lines, k.line)

@@ -180,8 +180,7 @@ func (c *config) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(text, d.state())}, err
 }
 
-// Apply implements converge.Resource. A setting that sshd refuses is left out, and a configuration that it refuses taken back at once;
-// sshd runs with what it has then.
+// Apply implements converge.Resource. A setting that sshd rejects is omitted. A configuration that it rejects is reverted at once.
 func (c *config) Apply(ctx context.Context) error {
 	if err := c.host.MkdirAll(runDir, 0o755); err != nil {
 		return errs.New(errs.Internal, "cannot make %s: %w", runDir, err)
@@ -190,7 +189,7 @@ func (c *config) Apply(ctx context.Context) error {
 	if !errs.Is(err, errs.Invalid) || c.broken != nil || len(c.settings) == 0 {
 		return err
 	}
-	if list, err2 := c.sift(ctx); err2 != nil || len(list) == 0 {
+	if list, err2 := c.findRejected(ctx); err2 != nil || len(list) == 0 {
 		return errors.Join(err, err2)
 	}
 	return c.apply(ctx)

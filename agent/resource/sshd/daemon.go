@@ -67,8 +67,8 @@ func (d daemon) state() string {
 	return ""
 }
 
-// reload has sshd read its files again. A process that a socket starts later reads them anyway; the socket's own addresses
-// are made anew from the configuration where a generator does that.
+// reload makes sshd reread its files. With socket activation, it also regenerates the socket's addresses if a generator derives them
+// from the configuration.
 func (d daemon) reload(ctx context.Context, h *host.Host, listen bool) error {
 	if d.service == "" && d.socket == "" {
 		return errs.New(errs.Unavailable, "cannot reload sshd: it is not installed").WithHint("list openssh-server under packages")

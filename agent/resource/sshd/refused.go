@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// refusedPath has the settings that sshd refuses, as lines of its configuration, with its words.
+	// refusedPath stores the configuration lines that sshd rejects, with its error messages.
 	refusedPath = conffile.StateDir + "/sshd-refused.json"
 	// trialPath is where settings are shown to sshd without the rest of its configuration.
 	trialPath  = "/run/provisionr-agent/sshd-trial.conf"
@@ -45,9 +45,8 @@ func refused(h *host.Host) (map[string]string, error) {
 	return list, nil
 }
 
-// sift finds out which settings sshd refuses, so that the others can be taken up: each for itself, then one that does not go with the
-// others, or that lacks another.
-func (c *config) sift(ctx context.Context) (map[string]string, error) {
+// findRejected finds the settings that sshd rejects, so that the rest can be applied. It tests each alone, and then in combination.
+func (c *config) findRejected(ctx context.Context) (map[string]string, error) {
 	list := make(map[string]string)
 	var rest []string
 	for _, word := range slices.Sorted(maps.Keys(c.settings)) {
@@ -147,7 +146,7 @@ func (s *settings) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource: another version of sshd may take them by now.
 func (s *settings) Apply(ctx context.Context) error {
-	list, err := s.config.sift(ctx)
+	list, err := s.config.findRejected(ctx)
 	if err != nil {
 		return err
 	}
@@ -157,7 +156,7 @@ func (s *settings) Apply(ctx context.Context) error {
 	return nil
 }
 
-// test has sshd read its whole configuration.
+// test validates the complete configuration with sshd.
 func (c *config) test(ctx context.Context) error {
 	if _, err := command.Run(ctx, c.host, host.Command{Path: "sshd", Args: []string{"-t"}, Timeout: testTimeout}); err != nil {
 		return errs.New(errs.Invalid, "cannot configure sshd: it refuses the configuration, which was rolled back: %w", err).

@@ -38,7 +38,7 @@ type swapFile struct {
 	mode   fs.FileMode
 }
 
-func look(h *host.Host, path string) (swapFile, error) {
+func inspectFile(h *host.Host, path string) (swapFile, error) {
 	dir, base, err := conffile.Parent(h, path, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return swapFile{}, nil

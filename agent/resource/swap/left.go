@@ -20,7 +20,7 @@ import (
 // unitHead begins our swap units.
 const unitHead = systemdunit.Header + "[Unit]\nDescription=Swap file of provisionr\n"
 
-// left takes back what a machine swaps to of us and no longer shall: the files, and what was taken out of fstab.
+// left removes our swap files that are no longer wanted and restores the fstab entries that we disabled.
 type left struct {
 	host *host.Host
 	// wanted are units that stay.
@@ -106,7 +106,7 @@ func (l *left) Apply(ctx context.Context) error {
 	return errors.Join(err, e)
 }
 
-// swapOn has the machine swap to what fstab lists.
+// swapOn enables the swap areas in fstab.
 func (l *left) swapOn(ctx context.Context) error {
 	_, err := command.Run(ctx, l.host, host.Command{Path: "swapon", Args: []string{"--all", "--ifexists"}, Timeout: time.Minute})
 	return err
@@ -151,8 +151,8 @@ func (l *left) remove(ctx context.Context, unit string) error {
 			return err
 		}
 	}
-	// The file goes first: it is the unit that tells whose it is.
-	if found, err := look(l.host, path); err != nil {
+	// Remove the file first, because the unit is what marks it as ours.
+	if found, err := inspectFile(l.host, path); err != nil {
 		return err
 	} else if found.swap {
 		if err := conffile.Remove(l.host, path); err != nil {

@@ -118,7 +118,7 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	found, err := look(s.host, s.path)
+	found, err := inspectFile(s.host, s.path)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -158,7 +158,7 @@ func (s *swap) occupied() error {
 
 // Apply implements converge.Resource.
 func (s *swap) Apply(ctx context.Context) error {
-	found, err := look(s.host, s.path)
+	found, err := inspectFile(s.host, s.path)
 	if err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func (s *swap) protect() error {
 	return dir.Chmod(base, 0o600)
 }
 
-// remake makes the file anew beside its place, once nothing is swapped to the old one.
+// remake builds a new swap file next to the old one, after swapping to that has stopped.
 func (s *swap) remake(ctx context.Context) error {
 	used, err := active(s.host)
 	if err != nil {

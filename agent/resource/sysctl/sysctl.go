@@ -96,7 +96,7 @@ func (r *parameters) After() []string { return []string{"package", "module"} }
 func (r *parameters) Triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: confPath}}
 	// Check reports any error.
-	_ = r.live(func(_ *os.Root, _ parameter, file, _ string, _ error) error {
+	_ = r.eachLiveValue(func(_ *os.Root, _ parameter, file, _ string, _ error) error {
 		if len(triggers) <= maxWatched {
 			triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: path.Join("/", procPath, file)})
 		}
@@ -112,7 +112,7 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	diffs := []string{text}
-	err = r.live(func(_ *os.Root, p parameter, file, now string, err error) error {
+	err = r.eachLiveValue(func(_ *os.Root, p parameter, file, now string, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			diffs = append(diffs, p.name+": the kernel has no such parameter")
@@ -136,7 +136,7 @@ func (r *parameters) Apply(context.Context) error {
 	var failed error
 	listed := make(map[string]bool)
 	differ := make(map[string]parameter)
-	err = r.live(func(_ *os.Root, p parameter, file, now string, err error) error {
+	err = r.eachLiveValue(func(_ *os.Root, p parameter, file, now string, err error) error {
 		listed[file] = true
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -164,7 +164,7 @@ func (r *parameters) Apply(context.Context) error {
 	if err := conffile.Apply(r.host, &r.file); err != nil {
 		return errors.Join(failed, err)
 	}
-	err = r.live(func(sys *os.Root, p parameter, file, now string, err error) error {
+	err = r.eachLiveValue(func(sys *os.Root, p parameter, file, now string, err error) error {
 		if d, ok := differ[file]; ok && d.name == p.name && err == nil {
 			failed = errors.Join(failed, set(sys, p, file))
 		}
@@ -189,9 +189,9 @@ func set(sys *os.Root, p parameter, file string) error {
 	return errs.New(errs.Invalid, "cannot set %s to %q: %w", p.name, p.value, err)
 }
 
-// live calls f for each parameter that a name stands for, with the directory /proc/sys, the file within, the present value,
+// eachLiveValue calls f for each parameter that a name stands for, with the directory /proc/sys, the file within, the present value,
 // and why it cannot be read.
-func (r *parameters) live(f func(sys *os.Root, p parameter, file, now string, err error) error) error {
+func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now string, err error) error) error {
 	if len(r.want) == 0 {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// notePath has what the machine's own time zone was.
+// notePath stores the machine's original time zone.
 const notePath = conffile.StateDir + "/timezone.json"
 
 // left gives the machine its own time zone back.

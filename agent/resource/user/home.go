@@ -44,8 +44,8 @@ func (a *account) makeHome(u accounts.User, known origin) error {
 	return conffile.ApplyDir(a.host, &conffile.File{Path: u.Home, Mode: homeMode, Owner: &host.Owner{UID: u.UID, GID: u.GID}})
 }
 
-// formerUID is the number that the home directory of a new account has from an account of before, if nobody else has it now: what is
-// in it is then the account's again. It is 0 where there is none.
+// formerUID returns the unused UID that owns a new account's existing home directory, or 0. Reusing it gives the account its files
+// back.
 func (a *account) formerUID(db *accounts.DB) int {
 	st, err := conffile.Stat(a.host, a.home())
 	if err != nil || !a.wantsHome(origin{Made: true}) || st.Mode&syscall.S_IFMT != syscall.S_IFDIR || db.Taken(int(st.Uid)) {

@@ -48,8 +48,8 @@ func (m *memberships) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: "/etc/group"}}
 }
 
-// give notes that an account is about to be put into groups.
-func (m *memberships) give(user string, groups []string) error {
+// recordGroups notes that an account is about to be put into groups.
+func (m *memberships) recordGroups(user string, groups []string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	given, err := m.notes.load()

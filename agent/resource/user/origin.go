@@ -24,7 +24,7 @@ const (
 
 // origin is what we know of where an account and its keys are from.
 type origin struct {
-	// UID tells the account from a later one of its name.
+	// UID distinguishes the account from a later one with the same name.
 	UID int `json:"uid"`
 	// Made says that the account is our own: nothing of it is older than us.
 	Made bool `json:"made,omitempty"`

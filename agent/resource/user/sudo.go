@@ -44,9 +44,9 @@ func sudoers(u *agentv1.User) (conffile.File, error) {
 	return f, nil
 }
 
-// sudoCommand returns a command with its arguments as sudoers(5) writes it: it stands for itself, letter by letter, but for a * in an
-// argument, which stands for any but spaces and slashes. A pattern of sudoers would let it stand for further arguments. A
-// command without arguments allows any, as it does there; with "" in their place it allows none.
+// sudoCommand formats a command for sudoers(5). It matches literally, except that * in an argument matches anything other than
+// spaces and slashes; a sudoers wildcard would also match extra arguments. As in sudoers, a command without arguments allows any,
+// and "" allows none.
 func sudoCommand(line string) (string, error) {
 	words := strings.Fields(line)
 	switch {

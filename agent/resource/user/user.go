@@ -275,7 +275,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 	}
 	args := []string{home, "--shell", a.shell(origin{Made: true})}
 	if len(a.want.Groups) > 0 {
-		if err := a.given.give(a.want.Name, a.want.Groups); err != nil {
+		if err := a.given.recordGroups(a.want.Name, a.want.Groups); err != nil {
 			return err
 		}
 		args = append(args, "--groups", strings.Join(a.want.Groups, ","))
@@ -328,7 +328,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 		args = append(args, "--gid", a.want.Group)
 	}
 	if missing := a.missingGroups(db, u); len(missing) > 0 {
-		if err := a.given.give(a.want.Name, missing); err != nil {
+		if err := a.given.recordGroups(a.want.Name, missing); err != nil {
 			return err
 		}
 		args = append(args, "--append", "--groups", strings.Join(missing, ","))

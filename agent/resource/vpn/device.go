@@ -18,7 +18,7 @@ const (
 	// stale is how long after a handshake a peer counts as lost: WireGuard's REJECT_AFTER_TIME. Before that, an endpoint that
 	// differs is where the peer really is.
 	stale = 3 * time.Minute
-	// shownKey is how much of a public key tells peers apart for people.
+	// shownKey is the length of an abbreviated public key.
 	shownKey = 8
 )
 
@@ -145,7 +145,7 @@ func (p *peer) compare(have *devicePeer, keepalive bool, now time.Time) (peerCha
 	return pc, lines
 }
 
-// shown is as much of a public key as tells peers apart for people.
+// shown abbreviates a public key for display.
 func shown(key [keySize]byte) string { return base64.StdEncoding.EncodeToString(key[:])[:shownKey] }
 
 func text(e netip.AddrPort) string {

@@ -29,7 +29,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{}, nil
 }
 
-// Apply implements converge.Resource. The note that there is something to remove goes last but for the key.
+// Apply implements converge.Resource. The marker of pending removal and then the key are removed last.
 func (l *left) Apply(ctx context.Context) error {
 	h := l.tunnel.host
 	if conffile.Exists(h, unitPath) {

@@ -57,7 +57,7 @@ type network struct {
 	newRoutes, oldRoutes       []rtnl.Route
 }
 
-// differences compares the interface with what is desired. All addresses and routes of it are ours, but for those of the kernel.
+// differences compares the interface with the desired one. We manage all its addresses and routes except the kernel's.
 func (t *tunnel) differences(c *rtnl.Conn, link rtnl.Link) (*network, error) {
 	n := &network{link: link, mtu: t.config.mtu}
 	addresses, err := c.Addresses()

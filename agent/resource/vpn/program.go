@@ -75,7 +75,7 @@ func (t *tunnel) checkUnit(ctx context.Context) (string, error) {
 	return conffile.Check(t.host, unitFile(t.path), &conffile.Seen{})
 }
 
-// keepProgram starts the program anew where its unit is not as desired.
+// keepProgram restarts the program if its unit is not as desired.
 func (t *tunnel) keepProgram(ctx context.Context) error {
 	d, err := t.checkUnit(ctx)
 	if err != nil || d == "" {

@@ -97,7 +97,7 @@ func configureUserspace(link string, change deviceChange) error {
 	return converse(link, b.String(), func(string, string) error { return nil })
 }
 
-// converse sends a request and calls f with each line of the answer but for its errno, which becomes an error.
+// converse sends a request and calls f for each line of the reply. The errno line becomes the error.
 func converse(link, request string, f func(key, value string) error) (err error) {
 	c, err := net.DialTimeout("unix", socketDir+link+".sock", socketTimeout)
 	if err != nil {

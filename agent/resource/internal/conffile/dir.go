@@ -82,7 +82,7 @@ func (w *walk) step(element string, create bool) error {
 		return err
 	}
 	if info.Mode()&fs.ModeSymlink != 0 {
-		return w.follow(element, info)
+		return w.followLink(element, info)
 	}
 	next, err := w.cur.OpenRoot(element)
 	if err != nil {
@@ -97,8 +97,8 @@ func (w *walk) step(element string, create bool) error {
 	return old.Close()
 }
 
-// follow goes on along a link, if it belongs to the agent's own user.
-func (w *walk) follow(element string, info fs.FileInfo) error {
+// followLink goes on along a link, if it belongs to the agent's own user.
+func (w *walk) followLink(element string, info fs.FileInfo) error {
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != os.Geteuid() {
 		return fmt.Errorf("refusing to follow %s, a symbolic link of another user", element)
 	}

@@ -150,8 +150,7 @@ func ApplyLink(h *host.Host, name, target string, owner *host.Owner) error {
 	return Label(h, name)
 }
 
-// CheckAbsent returns what is at a path where nothing shall be, or "". A directory that is not empty is an error. [Apply]
-// of an absent File removes what this tells of.
+// CheckAbsent describes what is at a path that should not exist, or returns "". A non-empty directory is an error.
 func CheckAbsent(h *host.Host, name string) (string, error) {
 	dir, base, info, err := lookup(h, name)
 	defer closeDir(dir)

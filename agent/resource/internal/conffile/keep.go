@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// KeptDir has what was in a place before we wrote there for the first time: /etc/motd is kept as etc/motd~ below it. A link
-	// to "nothing" says that nothing was there, one to "unknown" that nobody looked.
+	// KeptDir holds the originals of files that the agent replaced: /etc/motd is kept as etc/motd~. A link to "nothing" means that
+	// there was no original, and a link to "unknown" that none was recorded.
 	KeptDir = StateDir + "/before"
 	nothing = "nothing"
 	unknown = "unknown"

@@ -23,7 +23,7 @@ type Set struct {
 	pending string
 }
 
-// NewSet makes a set of files. Pending names what must be told of a change, such as "resolver"; see [Set.Apply].
+// NewSet creates a set of files. Pending names their reader, such as "resolver", which must reload after a change; see [Set.Apply].
 func NewSet(h *host.Host, pending string, files ...File) *Set {
 	return &Set{host: h, files: files, seen: make([]Seen, len(files)), pending: StateDir + "/" + pending + ".pending"}
 }

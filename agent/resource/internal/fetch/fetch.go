@@ -35,8 +35,8 @@ type Client struct {
 	silence time.Duration
 }
 
-// New returns a Client of a machine. Where its proxy is for all programs, everything goes through it but for what noProxy names;
-// where it is the package manager's alone, it is the second way, for a machine that has no other.
+// New returns a Client for a machine. A proxy for all programs is used for every host not in noProxy. A proxy for packages only is
+// used as a fallback.
 func New(m *agentv1.MachineComponent) (*Client, error) {
 	via, err := url.Parse(m.GetHttpProxy())
 	if err != nil {

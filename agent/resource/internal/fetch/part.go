@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// part is a file that is being fetched. Beside it is the server's validator of it, with the URL: another server's bytes are
-// resumed without one, as the hash tells in the end.
+// part is a partial download. The URL and the server's validator are stored next to it. A download from another server resumes
+// without a validator, since the hash is checked at the end.
 type part struct {
 	client *Client
 	root   *os.Root
@@ -25,7 +25,7 @@ type part struct {
 	max    int64
 }
 
-// from fetches what is missing from one URL. Bytes of different origin that do not fit together are fetched anew once.
+// from fetches the missing bytes from one URL. If bytes from different sources do not match the hash, it starts over once.
 func (p *part) from(ctx context.Context, u string) error {
 	have, err := p.size()
 	if err != nil {

@@ -152,7 +152,7 @@ func (t *transport) secure(ctx context.Context, c net.Conn, u *url.URL) (net.Con
 	return s, nil
 }
 
-// tunnel has the proxy connect to a server (RFC 9110 section 9.3.6).
+// tunnel connects to a server through the proxy (RFC 9110 section 9.3.6).
 func (t *transport) tunnel(ctx context.Context, c net.Conn, u *url.URL) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()

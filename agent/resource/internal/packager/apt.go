@@ -48,7 +48,7 @@ func Run(ctx context.Context, h *host.Host, verb string, c host.Command) error {
 	return nil
 }
 
-// Update has apt read every source, and keeps its answer. Another program that reads them is waited for, as long as reading may take.
+// Update runs apt-get update and stores the result. It waits for a concurrent update, up to the same timeout.
 func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
 	if err := listsFree(ctx, h, timeout); err != nil {
 		return err
@@ -99,15 +99,13 @@ func Asked(h *host.Host) (Answer, error) {
 	return a, nil
 }
 
-// TryAlone has apt read the sources of one file and no others, and keep what it reads in a directory of its own. The error is in
-// apt's words.
+// TryAlone tests the sources in one file, with a separate directory for the lists. The error quotes apt.
 func TryAlone(ctx context.Context, h *host.Host, file, lists string, timeout time.Duration) error {
 	return try(ctx, h, timeout, append([]string{"-o", "Dir::Etc::sourcelist=" + file, "-o", "Dir::Etc::sourceparts=-",
 		"-o", "Dir::State::lists=" + lists, "-o", "Acquire::Languages=none"}, updateArgs...)...)
 }
 
-// TryTogether has apt tell whether a list of sources and those of a directory, in the place of its own, go together. It fetches
-// nothing.
+// TryTogether tests whether apt accepts a sources list together with a sources directory. It fetches nothing.
 func TryTogether(ctx context.Context, h *host.Host, list, parts string) error {
 	return try(ctx, h, 0, "-o", "Dir::Etc::sourcelist="+list, "-o", "Dir::Etc::sourceparts="+parts, "indextargets")
 }
@@ -128,8 +126,7 @@ func tried(r host.Result, err error) error {
 	return nil
 }
 
-// TryDnf has dnf read one repository of a directory, with a cache of its own in it. As distributions have it, dnf passes over one that
-// it cannot read.
+// TryDnf tests one repository in a directory, with a separate cache. By default dnf would silently skip an unreadable one.
 func TryDnf(ctx context.Context, h *host.Host, name, dir string, timeout time.Duration) error {
 	return tried(h.Commands.Run(ctx, host.Command{Path: "dnf", Timeout: timeout, Args: []string{"-y", "-q", "--setopt=timeout=30", "--setopt=retries=3", "--setopt=skip_if_unavailable=False",
 		"--setopt=reposdir=" + dir, "--setopt=cachedir=" + dir + "/cache", "--disablerepo=*", "--enablerepo=" + name, "makecache"}}))

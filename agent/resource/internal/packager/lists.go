@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// Stale reports whether the archives' lists are missing or older than the sources. A list's modification time is the
-// archive's, so that its change time, and our stamp, tell when it was fetched.
+// Stale reports whether the package lists are missing or older than the sources. A list's mtime comes from the archive, so its ctime
+// and our stamp give the time of the fetch.
 func Stale(h *host.Host) (bool, error) {
 	fetched, err := newest(h, ListsDir, "*Release", ChangeTime)
 	if err != nil || fetched.IsZero() {

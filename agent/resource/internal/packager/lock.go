@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// FrontendLock is held by frontends of dpkg for a whole transaction (dpkg(1), DPKG_FRONTEND_LOCKED), listsLock by who reads the
-	// archives, as apt's daily timer. Apt waits for the first where it is told to, and never for the other.
+	// dpkg's frontends hold FrontendLock during a transaction (dpkg(1)), and apt holds listsLock during an update. apt can be
+	// configured to wait for the first, but never waits for the second.
 	FrontendLock = "/var/lib/dpkg/lock-frontend"
 	listsLock    = ListsDir + "/lock"
 	lockEvery    = 200 * time.Millisecond

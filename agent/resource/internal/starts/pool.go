@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Pool tells which services of a pool a change would interrupt.
+// Pool determines which of a pool's services a change would interrupt.
 type Pool struct {
 	host     *host.Host
 	services []*agentv1.Service
@@ -121,7 +121,7 @@ func (p *Pool) Begin(file, sum string) error {
 	if err != nil || now[file] == sum {
 		return err
 	}
-	return New(p.host).begin(p.watching(file), file, sum)
+	return New(p.host).recordPendingWrite(p.watching(file), file, sum)
 }
 
 // Using names the units that run code from a file, or from below a directory.

@@ -30,8 +30,8 @@ const (
 // contents are hashes by unit and file.
 type contents map[string]map[string]string
 
-// Record remembers with which contents of their files units were started. Its writer is one for all services; others read with one
-// of their own, made anew each time.
+// Record stores the file contents that each unit was started with. All services share one writer; readers create a new Record for
+// each use.
 type Record struct {
 	host *host.Host
 
@@ -172,8 +172,8 @@ func (r *Record) Begun(unit string, files []string) (bool, error) {
 	return false, nil
 }
 
-// begin notes that a file will be written for units that were started with another one.
-func (r *Record) begin(units []string, path, sum string) error {
+// recordPendingWrite notes that a file will be written for units that were started with another one.
+func (r *Record) recordPendingWrite(units []string, path, sum string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.load(); err != nil {

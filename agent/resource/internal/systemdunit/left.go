@@ -17,7 +17,7 @@ import (
 const (
 	// Dir is where units of the system's administrator are, and ours.
 	Dir = "/etc/systemd/system/"
-	// Header begins what we write there. It tells it from what people write.
+	// Header starts every file that the agent writes there, to distinguish it from an administrator's.
 	Header = "# Managed by provisionr-agent.\n"
 	// maxUnit bounds what is read of a unit to see whose it is.
 	maxUnit = 1 << 20
