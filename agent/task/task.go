@@ -82,11 +82,11 @@ func (t *Tasks) Close() {
 	t.work.Wait()
 }
 
-var validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,200}$`)
+var validID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,200}$`) })
 
 // Do starts a task if its id is new, and returns its result. If the command is still running after task.Wait, the state is Running.
 func (t *Tasks) Do(ctx context.Context, task *agentv1.Task) (*agentv1.TaskResult, error) {
-	if !validID.MatchString(task.GetId()) {
+	if !validID().MatchString(task.GetId()) {
 		return nil, errs.New(errs.Invalid, "a task needs an id")
 	}
 	one, known, err := t.begin(task)
