@@ -1,39 +1,66 @@
 package host
 
 import (
+	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 )
 
-// TestOperationsNamesCommandsThatExist reads every command line of docs/operations.md as the program would: who needs one of them has
-// no time for a wrong one.
-func TestOperationsNamesCommandsThatExist(t *testing.T) {
-	text, err := os.ReadFile("../../../../docs/operations.md")
+var (
+	// documentedCommand matches a command in a code block or in backquotes, up to a comment, pipe or redirection.
+	documentedCommand = regexp.MustCompile("(?m)(?:^ *(?:\\$ |[A-Z_]+=\\S+ )?|`)provisionr ([a-z][^`#|<>\n]*)")
+	shellWord         = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
+)
+
+// TestDocsNameCommandsThatExist parses every command line in the docs as the program would.
+func TestDocsNameCommandsThatExist(t *testing.T) {
+	pages, err := filepath.Glob("../../../../docs/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := regexp.MustCompile("(?m)(?:^    (?:[A-Z_]+=\\S+ )?|`)(provisionr [a-z][^`#\n]*)").FindAllStringSubmatch(string(text), -1)
-	if len(lines) < 15 {
-		t.Fatalf("only %d commands were found", len(lines))
-	}
-	for _, line := range lines {
-		if strings.Contains(line[1], "...") {
-			continue // it speaks of several
+	found := 0
+	for _, page := range append(pages, "../../../../README.md") {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
 		}
-		s := cli.Streams{In: strings.NewReader(""), Out: t.Output(), Err: t.Output()}
-		cmd, args, err := NewRoot(s).Find(strings.Fields(line[1])[1:])
-		if err == nil {
-			err = cmd.ParseFlags(args)
-		}
-		if err == nil && cmd.Args != nil && !strings.HasSuffix(strings.TrimSpace(line[1]), cmd.Name()) {
-			err = cmd.Args(cmd, cmd.Flags().Args())
-		}
-		if err != nil || !cmd.Runnable() || cmd.HasSubCommands() && len(cmd.Flags().Args()) > 0 {
-			t.Errorf("%s: %v", line[1], err)
+		for _, m := range documentedCommand.FindAllStringSubmatch(strings.ReplaceAll(string(text), "\\\n", ""), -1) {
+			if strings.Contains(m[1], "...") {
+				continue // It stands for several commands.
+			}
+			found++
+			if err := parseCommand(shellWord.FindAllString(m[1], -1)); err != nil {
+				t.Errorf("%s: provisionr %s: %v", filepath.Base(page), m[1], err)
+			}
 		}
 	}
+	if found < 100 {
+		t.Errorf("found only %d commands", found)
+	}
+}
+
+// parseCommand checks a command line without running it. Prose may name a command and leave out all of its arguments.
+func parseCommand(words []string) error {
+	cmd, args, err := NewRoot(cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}).Find(words)
+	if err != nil {
+		return err
+	}
+	cmd.InitDefaultHelpFlag()
+	if err := cmd.ParseFlags(args); err != nil {
+		return err
+	}
+	switch args = cmd.Flags().Args(); {
+	case len(args) == 0:
+		return nil
+	case cmd.HasSubCommands() && cmd.Args == nil:
+		return cobra.NoArgs(cmd, args)
+	}
+	return cmd.ValidateArgs(args)
 }
