@@ -70,7 +70,7 @@ func (s *Server) removeUnfinished() error {
 	}
 	if err == nil && !s.id.beginning() {
 		return errs.New(errs.Conflict, "cannot start: %s holds the log of a cluster, but %s, which says of which one, is missing", s.raftDir(), s.id.file()).
-			WithHint("restore the file from a backup, or remove the data directory and join the cluster anew")
+			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
 	}
 	if err == nil {
 		err = os.RemoveAll(s.raftDir())

@@ -60,7 +60,7 @@ func openIdentity(dir string) (*identity, error) {
 	id.who = &who{}
 	if err := json.Unmarshal(data, id.who); err != nil || id.who.Cluster == "" || id.who.Name == "" {
 		return nil, errs.New(errs.Internal, "cannot read %s: it does not name a cluster and a member", id.file()).
-			WithHint("restore the file from a backup, or remove the data directory and join the cluster anew")
+			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
 	}
 	return id, nil
 }

@@ -30,7 +30,7 @@ func (i *identity) readMoves() (moves map[string]move, err error) {
 		err = json.Unmarshal(data, &moves)
 	}
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read where the other servers are: %w", err).WithHint("say it again: provisionr server moved")
+		return nil, errs.New(errs.Internal, "cannot read where the other servers are: %w", err).WithHint("run it again: provisionr server moved")
 	}
 	return moves, nil
 }

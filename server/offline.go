@@ -209,7 +209,7 @@ func copyIdentity(from, dir string) (undo func() error, err error) {
 	to, log := filepath.Join(dir, "identity"), filepath.Join(dir, "raft")
 	if _, err := os.Stat(log); err == nil {
 		return nil, errs.New(errs.Conflict, "%s holds the data of a cluster", dir).
-			WithHint("where they are good, `provisionr server recover` goes on with them; else move %s away first", log)
+			WithHint("if the data is intact, use `provisionr server recover`; otherwise move %s away first", log)
 	}
 	if here, err := os.Stat(to); err == nil {
 		if there, err := os.Stat(from); err == nil && os.SameFile(here, there) {

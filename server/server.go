@@ -111,7 +111,7 @@ func open(c Config) (s *Server, release func(), err error) {
 	}
 	if Removed(c.DataDir) {
 		return nil, nil, errs.New(errs.Conflict, "cannot start: this server was removed from the cluster").
-			WithHint("to have it join anew, remove %s and start it with --join TOKEN --join-address HOST:PORT", c.DataDir)
+			WithHint("to rejoin, remove %s and start it with --join TOKEN --join-address HOST:PORT", c.DataDir)
 	}
 	if id.who == nil && !c.Bootstrap && c.JoinToken == "" {
 		return nil, nil, errs.New(errs.Invalid, "cannot start: %s belongs to no cluster", c.DataDir).

@@ -182,7 +182,7 @@ func (w *planner) release() {
 	case !serving:
 		w.step(Step{Op: Release})
 	case w.Halted != "":
-		w.waits("generation %d goes no further: %s", w.Generation, w.Halted)
+		w.waits("generation %d is halted: %s", w.Generation, w.Halted)
 	case len(broken) > 0:
 		// The new generation may fix them.
 		w.step(Step{Op: Release, Machines: broken})
@@ -286,7 +286,7 @@ func (w *planner) mayInterrupt() bool {
 	case w.Paused != "":
 		w.waits("it is paused: %s", w.Paused)
 	case w.Halted != "":
-		w.waits("generation %d goes no further: %s", w.Generation, w.Halted)
+		w.waits("generation %d is halted: %s", w.Generation, w.Halted)
 	case w.Leaver != "":
 		// It may be the ensemble's leader, and members that were reconfigured without it would stop following it.
 		w.waits("%s must finish draining first", w.Leaver)

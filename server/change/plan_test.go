@@ -137,7 +137,7 @@ func TestPlan(t *testing.T) {
 			released(p, 0)
 			p.Slots[0].Ready, p.Slots[0].Right, p.Slots[0].Failing, p.Slots[0].Since = false, false, "it does not start", now.Add(-time.Minute)
 		}},
-		{name: "halted", waits: "generation 2 goes no further: zk-1 fails with it", change: func(p *change.Pool) {
+		{name: "halted", waits: "generation 2 is halted: zk-1 fails with it", change: func(p *change.Pool) {
 			proven(p, 0)
 			p.Halted = "zk-1 fails with it"
 		}},

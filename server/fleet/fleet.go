@@ -186,5 +186,5 @@ func (f *Fleet) holder(machineID string) (string, error) {
 		}
 	}
 	return "", errs.New(errs.Unavailable, "the agent of machine %s is not connected", machineID).
-		WithHint("`provisionr describe machine %s` says why; its console may say more", machineID)
+		WithHint("`provisionr describe machine %s` shows why; also check its console", machineID)
 }

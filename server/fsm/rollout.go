@@ -186,7 +186,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 			return err
 		}
 	} else if mending := a.mending(pool); mending >= max(1, state.MaxUnavailable(pool)) {
-		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being mended", slot, mending)
+		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, mending)
 	}
 	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)
@@ -252,7 +252,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
 		r.Failed = clip(c.GetFailed(), maxName)
 		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {
-			said("RolloutHalted", fmt.Sprintf("generation %d of pool %s goes no further: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted()), true)
+			said("RolloutHalted", fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted()), true)
 		} else {
 			r.Since = a.now
 			said("RolloutResumed", fmt.Sprintf("generation %d of pool %s goes on", pool.GetMetadata().GetGeneration(), name), false)

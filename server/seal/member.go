@@ -45,7 +45,7 @@ func OpenMemberKey(path string) (*MemberKey, error) {
 	private, err := kem().NewPrivateKey(data)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot read sealing key %s: not an X25519 key", path).
-			WithHint("restore the file from a backup, or remove this member from the cluster and join it anew")
+			WithHint("restore the file from a backup, or remove this member from the cluster and join it again")
 	}
 	return &MemberKey{private: private}, nil
 }
@@ -71,7 +71,7 @@ func (k *MemberKey) Unwrap(wrapped []byte, cluster string) (*Ring, error) {
 	plain, err := hpke.Open(k.private, hpke.HKDFSHA256(), hpke.AES256GCM(), info(cluster), wrapped)
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot unwrap data key: it was wrapped for another key").
-			WithHint("the member's sealing key was replaced: remove the member and join it anew")
+			WithHint("the member's sealing key was replaced: remove the member and join it again")
 	}
 	return decodeRing(plain)
 }

@@ -56,7 +56,7 @@ func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 	}
 	generation := p.GetMetadata().GetGeneration()
 	if halted := p.GetRollout().GetHalted(); halted != "" {
-		c.delay = fmt.Sprintf("; generation %d goes no further: %s", generation, halted)
+		c.delay = fmt.Sprintf("; generation %d is halted: %s", generation, halted)
 	}
 	status := &provisionrv1.PoolStatus{Machines: c.machines, Ready: c.ready}
 	if p.GetMetadata().GetDeleted() != nil {

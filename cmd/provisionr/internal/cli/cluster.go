@@ -14,7 +14,7 @@ import (
 )
 
 func newCluster(o *options) *cobra.Command {
-	return group("cluster", "Look at and change the servers",
+	return group("cluster", "Manage the cluster's servers",
 		newClusterInfo(o), newClusterMembers(o), newJoinToken(o), newRemoveMember(o), newTransfer(o), newRotateAuthority(o), newSnapshot(o), newLogLevel(o))
 }
 
@@ -22,7 +22,7 @@ func newClusterInfo(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:   "info",
-		Short: "Show the cluster, its leader, and who you are to it",
+		Short: "Show the cluster, its leader and your identity",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
 			r, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
@@ -157,12 +157,12 @@ func newRemoveMember(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove-member NAME",
 		Aliases: []string{"remove"},
-		Short:   "Take a server out of the cluster for good",
-		Long: `Take a server out of the cluster for good.
+		Short:   "Remove a server from the cluster permanently",
+		Long: `Remove a server from the cluster permanently.
 
-Providers of kind local, qemu and sim run on one server, which alone can reach their machines. A server with such machines or
-pools is refused, and what would be lost is named. With --abandon it is removed all the same, and its machines are given up:
-see provisionr provider lost.`,
+Only the owner of a local, qemu or sim provider can reach its machines. If this server has such
+machines or pools, the command refuses and lists them. With --abandon it removes the server anyway
+and gives up those machines, as "provisionr provider lost" does.`,
 		Args: cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if !yes {
@@ -182,6 +182,6 @@ see provisionr provider lost.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&abandon, "abandon", false, "give up the machines that only this server can reach")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }

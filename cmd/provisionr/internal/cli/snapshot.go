@@ -36,7 +36,7 @@ func newSnapshot(o *options) *cobra.Command {
 	var yes bool
 	restore := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Replace the whole state of the cluster by that of a file",
+		Short: "Replace the cluster's state with a snapshot",
 		Args:  cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if !yes {
@@ -51,7 +51,7 @@ func newSnapshot(o *options) *cobra.Command {
 			return nil
 		}),
 	}
-	restore.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	restore.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return group("snapshot", "Save or restore the whole state", save, restore)
 }
 

@@ -400,7 +400,7 @@ func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
 	}
 	cmd.Flags().StringVarP(&comment, "message", "m", "", "reason to record with the run")
 	if yes {
-		cmd.Flags().BoolVar(&sure, "yes", false, "do not ask")
+		cmd.Flags().BoolVar(&sure, "yes", false, "skip the confirmation prompt")
 	}
 	return cmd
 }

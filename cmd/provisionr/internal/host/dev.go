@@ -42,11 +42,11 @@ func NewDev(s cli.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a whole cluster on this host, with machines as system containers",
-		Long: `Run a whole cluster on this host until it is stopped: one server with everything embedded, or several with --servers.
-Machines of the provider "local" are system containers on a bridge of their own; they go on when the server stops, and the
-next start finds them again. "provisionr dev down" removes everything.
+		Long: `Run a whole cluster on this host, in the foreground. Machines of the "local" provider are system
+containers on their own bridge. They keep running when the server stops, and the next start adopts
+them. "provisionr dev down" removes everything.
 
-The credentials become the current context of the command line. DATA/ready appears when the cluster serves.`,
+The admin credentials become the current context. The file DATA/ready appears once the cluster is up.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), s) },
 	}
@@ -56,10 +56,10 @@ The credentials become the current context of the command line. DATA/ready appea
 	flags.StringVar(&f.cache, "cache", "/var/cache/provisionr", "cache of root file systems and packages, for all clusters of this host")
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of the machines")
 	flags.StringVar(&f.cidr, "cidr", "10.213.0.0/24", "network of the machines")
-	flags.StringVar(&f.agentDir, "agent-dir", "", "folder of provisionr-agent binaries (default: that of this program)")
-	flags.Uint16Var(&f.port, "port", ports.API, "port of the API; the next two serve agents and members, and each further server takes the ten after")
-	flags.Uint16Var(&f.dnsPort, "dns-port", 53, "port of the DNS server; each further server takes one 1000 higher")
-	flags.IntVar(&f.servers, "servers", 1, "number of servers, each a process of its own where there are several")
+	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: this program's directory)")
+	flags.Uint16Var(&f.port, "port", ports.API, "API port; agents and members use the next two, and each additional server adds 10")
+	flags.Uint16Var(&f.dnsPort, "dns-port", 53, "DNS port; each additional server adds 1000")
+	flags.IntVar(&f.servers, "servers", 1, "number of servers, each in its own process")
 	flags.BoolVar(&f.noLocal, "no-local", false, "boot no machines on this host: needs no root")
 	flags.StringToStringVar(&f.networkHosts, "network-host", nil, "NETWORK=ADDRESS of this host by which the machines of a network reach the servers")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage)
@@ -86,7 +86,7 @@ func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
 	defer release()
 	if more := f.member(f.servers + 1); more.joined() {
 		return errs.New(errs.Conflict, "cannot run %d servers: %s holds a cluster of more", f.servers, f.data).
-			WithHint("give --servers with their number, or remove the cluster with `provisionr dev down`")
+			WithHint("pass the same --servers as before, or remove the cluster with `provisionr dev down`")
 	}
 	if f.servers > 1 {
 		self, err := os.Executable()

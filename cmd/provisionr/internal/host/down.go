@@ -29,7 +29,7 @@ func newDown(s cli.Streams) *cobra.Command {
 	var data string
 	cmd := &cobra.Command{
 		Use:   "down",
-		Short: "Stop the cluster and remove its machines, its network and its data, disks that are kept included",
+		Short: "Stop the cluster and remove its machines, network and data, including kept disks",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if data == "" {
@@ -60,7 +60,7 @@ func checkData(data string) error {
 	}
 	if _, err := os.Lstat(filepath.Join(data, pidFile)); err != nil {
 		return errs.New(errs.Conflict, "cannot remove %s: it is no data directory of `provisionr dev`, for it has no %s", data, pidFile).
-			WithHint("give the --data that `provisionr dev` was started with")
+			WithHint("pass the --data that `provisionr dev` was started with")
 	}
 	return nil
 }

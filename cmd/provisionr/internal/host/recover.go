@@ -25,7 +25,7 @@ type repair struct {
 
 func (r *repair) flags(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&r.data, "data", "/var/lib/provisionr", "data directory of the server")
-	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -66,14 +66,15 @@ func newRecover(s cli.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	return r.flags(&cobra.Command{
 		Use:   "recover",
-		Short: "Go on with this server alone, when the majority is gone for good",
-		Long: `Go on with this server alone, when the majority is gone for good.
+		Short: "Continue with this server alone after losing the majority",
+		Long: `Continue with this server alone after the majority is permanently lost.
 
-Run it on the host of one server that is left, while no server runs. It says how far the data of the server go: run it on each, answer
-no, and choose the one with the highest number. Then start that server, and have others join it as new ones.
+Stop all servers first. Run this command on each surviving host and answer no: it prints the number
+of that server's last change. Confirm on the server with the highest number, start it, and join new
+servers to it.
 
-Lost is what the other servers had and this one had not heard of yet. The others are removed from the cluster: one that comes back all
-the same is told so, and stops. Machines and agents stay as they are.`,
+Changes that had not reached this server are lost. The other servers are removed from the cluster,
+and stop if they ever return. Machines and agents are not affected.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.on(func(o *server.Offline) error {
@@ -88,9 +89,9 @@ the same is told so, and stops. Machines and agents stay as they are.`,
 				}
 				if len(running) > 0 {
 					return errs.New(errs.Conflict, "cannot go on without %s: it runs", strings.Join(running, ", ")).
-						WithHint("where a majority can run, start this server too, and nothing is lost; else stop all servers first")
+						WithHint("if a majority can run, just start this server and nothing is lost; otherwise stop all servers first")
 				}
-				r.say("lost is what %s had and this server had not heard of; they are removed from the cluster", strings.Join(others, ", "))
+				r.say("%s will be removed from the cluster, and changes that had not reached this server will be lost", strings.Join(others, ", "))
 				if err := r.confirm(cmd, "are they gone for good, and is this the server with the highest number?"); err != nil {
 					return err
 				}
@@ -109,16 +110,15 @@ func newRestore(s cli.Streams) *cobra.Command {
 	var identity string
 	cmd := r.flags(&cobra.Command{
 		Use:   "restore FILE",
-		Short: "Begin the cluster anew on this host with a snapshot, when all servers are lost",
-		Long: `Begin the cluster anew on this host with a snapshot of "provisionr cluster snapshot save", when all servers are lost.
+		Short: "Rebuild the cluster from a snapshot after losing all servers",
+		Long: `Rebuild the cluster from a file saved by "provisionr cluster snapshot save", after losing all servers.
 
-The secrets in a snapshot, and the key by which agents know the cluster, can be opened by those alone who were servers when it was saved.
-Give the folder "identity" of one of them, from its data directory or a backup of it: it does not change, so that one copy is enough.
-The new server runs under that one's name. Agents find it at the address that one had, or when they are told another by a server that they
-know.
+Only a server that was a member when the snapshot was saved can decrypt its secrets and signing keys.
+Pass the "identity" directory of such a server, from its data directory or a backup of any age. The
+new server takes that server's name. Agents look for it at that server's address.
 
-Lost is what was changed after the snapshot was saved, and the machines that were made since: they are removed an hour after the start. The old servers must not run any more: two clusters would manage the same
-machines.`,
+Changes made after the snapshot are lost, and machines created after it are deleted an hour after the
+start. The old servers must stay off, or two clusters would manage the same machines.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if identity == "" {
@@ -130,7 +130,7 @@ machines.`,
 			}
 			defer file.Close()
 			if info, err := file.Stat(); err == nil {
-				r.say("lost is what was changed after %s, when the snapshot was saved; machines that were made since are removed an hour after the start",
+				r.say("changes after the snapshot (saved %s) will be lost; machines created since then are deleted an hour after the start",
 					info.ModTime().Local().Format("2006-01-02 15:04:05"))
 			}
 			if err := r.confirm(cmd, "are all servers of the cluster off for good?"); err != nil {
@@ -144,7 +144,7 @@ machines.`,
 			return nil
 		},
 	})
-	cmd.Flags().StringVar(&identity, "identity", "", "folder identity of a server that was a member then (default: that in the data directory)")
+	cmd.Flags().StringVar(&identity, "identity", "", "identity directory of a server that is in the snapshot (default: DATA/identity)")
 	return cmd
 }
 
@@ -152,12 +152,13 @@ func newMoved(s cli.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	return r.flags(&cobra.Command{
 		Use:   "moved NAME=HOST...",
-		Short: "Tell this server where the others are, when all addresses have changed",
-		Long: `Tell this server where the others are, when the addresses of so many have changed that they do not find each other.
+		Short: "Record the servers' new addresses",
+		Long: `Record new server addresses when so many have changed that the servers cannot find each other.
 
-Run the same line on the host of each server, while it is off, with all servers in it. Then start each with its new --advertise.
-A HOST without a port has the port that the server had for other servers. Nothing is lost. A single server that moves needs none of
-this: start it with its new --advertise.`,
+Stop all servers, run the same command with all of their addresses on each host, then start each
+with its new --advertise. A HOST without a port keeps its previous member port. No data is lost.
+
+If only one server moves, just start it with its new --advertise.`,
 		Example: "  provisionr server moved s1=10.1.0.1 s2=10.1.0.2 s3=10.1.0.3",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -172,9 +173,9 @@ this: start it with its new --advertise.`,
 			return r.on(func(o *server.Offline) error {
 				missing := slices.DeleteFunc(o.Others(), func(name string) bool { return hosts[name] != "" })
 				if len(missing) > 0 {
-					r.say("%s: looked for where they were", strings.Join(missing, ", "))
+					r.say("%s: address unchanged", strings.Join(missing, ", "))
 				}
-				if err := r.confirm(cmd, "nothing is lost by it; go on?"); err != nil {
+				if err := r.confirm(cmd, "record these addresses? No data is lost."); err != nil {
 					return err
 				}
 				if err := o.Moved(hosts); err != nil {
@@ -192,12 +193,13 @@ func newAdmin(s cli.Streams) *cobra.Command {
 	var out string
 	cmd := r.flags(&cobra.Command{
 		Use:   "admin [USER]",
-		Short: "Make credentials for an administrator, when all are lost",
-		Long: `Make credentials for an administrator, when all are lost. Whoever may read the data directory of a server may do so: it speaks to the
-cluster as that server, which must run.
+		Short: "Issue new admin credentials after losing all of them",
+		Long: `Issue new admin credentials after losing all of them. The server must be running. This command
+authenticates as that server, so anyone who can read its data directory can use it.
 
-The user, "admin" if none is named, is made where missing, and made an administrator where it is none. The credentials become the current
-context of the command line. Those that were lost stay good: provisionr user revoke-cert, or deleting the user first, ends them.`,
+USER (default "admin") is created or promoted to admin if necessary, and the credentials become the
+current context. The lost credentials stay valid unless you revoke them with
+"provisionr user revoke-cert" or delete the user first.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			user := "admin"

@@ -170,7 +170,7 @@ func TestMajorityIsGone(t *testing.T) {
 	s.kill("s2")
 
 	refused := s.command("server", "recover", "--data", s.data("s1"))
-	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("lost is what s2, s3 had")) || !bytes.Contains(out, []byte("--yes")) {
+	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("s2, s3 will be removed from the cluster")) || !bytes.Contains(out, []byte("--yes")) {
 		t.Errorf("it does not ask: %v\n%s", err, out)
 	}
 	s.run("", "cluster", "recover", "--data", s.data("s1"), "--yes")

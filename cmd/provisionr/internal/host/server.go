@@ -107,7 +107,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.StringVar(&f.clusterName, "cluster", "provisionr", "name of a new cluster")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage+"; give it to all members")
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of a new cluster's default zone")
-	flags.StringVar(&f.agentDir, "agent-dir", "", "folder of provisionr-agent binaries (default: that of this program)")
+	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: this program's directory)")
 	flags.BoolVar(&f.local, "local", false, "boot machines of the provider local on this host (root)")
 	flags.StringVar(&f.cidr, "local-cidr", "10.213.0.0/24", "network of the provider local")
 	flags.StringVar(&f.cache, "cache", "/var/cache/provisionr", "cache of images, root file systems and packages of providers on this host")
