@@ -67,6 +67,13 @@ func TestWorkflowKills(t *testing.T) {
 					k.conns = append(k.conns, k.dial(d.api(n), d.admin()))
 				}
 				k.allVote()
+				// A machine that was killed at the very end of the previous run still counts as ready.
+				for _, slot := range []string{"app-1", "app-2"} {
+					k.eventually(slot+" answers", 3*time.Minute, func() error {
+						_, err := k.try("exec", slot, "--", "true")
+						return err
+					})
+				}
 				k.waitReady("app", 2)
 				k.check(k.drive())
 			})
