@@ -102,6 +102,7 @@ PROVIDERS := ./server/provider/local ./server/provider/qemu/...
 .PHONY: test-machine
 test-machine: build ## Run the tests that boot real machines (root)
 	$(call tests,programs) -short -count=1 -tags machine -timeout 40m -p 2 $(PROGRAMS)
+	$(call tests,faults) -short -count=1 -tags machine ./e2e/controlplane
 	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
 	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
 
@@ -116,7 +117,11 @@ e2e-rest:
 
 .PHONY: test-machine-long
 test-machine-long: build ## Run the tests that boot real machines at full depth (root, long)
-	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e
+	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
+
+.PHONY: test-faults
+test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 45) from SEED (root)
+	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-45} -seed $${SEED:-1}
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)
@@ -160,7 +165,7 @@ bench-converge: prerequisites build ## Measure converging beside Puppet, Ansible
 	@tools/bench-drift
 
 .PHONY: bench-raft
-bench-raft: ## Measure the log stores, committed writes per second and failover
+bench-raft: prerequisites build ## Measure writes and failover beside etcd, and snapshots of a million records (root)
 	@tools/bench-raft
 
 .PHONY: bench-dns

@@ -1,0 +1,248 @@
+//go:build machine
+
+package controlplane
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+var (
+	faultCount = flag.Int("faults", 45, "least number of faults to inject")
+	faultSeed  = flag.Uint64("seed", 1, "seed of the order, victims and durations of faults")
+)
+
+// longestFault is long enough for the other servers to elect a leader and accept writes.
+const longestFault = 1800 * time.Millisecond
+
+// fault is a kind of failure. Inject causes it at the victim, calls hold for as long as it should last, and repairs it.
+type fault struct {
+	name   string
+	inject func(c *cluster, victim *node, hold func())
+}
+
+// basicFaults are those of the -short run.
+var basicFaults = []fault{
+	{"kill", outage(syscall.SIGKILL, func(*node) {})},
+	{"pause", pause},
+	{"isolation", partition(func(victim, b, c *node) { cut(victim, b); cut(victim, c) })},
+}
+
+var allFaults = append(basicFaults,
+	fault{"graceful stop", outage(syscall.SIGTERM, func(*node) {})},
+	fault{"power loss", outage(syscall.SIGKILL, dropUnsyncedData)},
+	fault{"torn commit", outage(syscall.SIGKILL, tearCommit)},
+	fault{"power loss everywhere", blackout},
+	fault{"one link down", partition(func(victim, b, _ *node) { cut(victim, b) })},
+	fault{"all links down", partition(func(a, b, c *node) { cut(a, b); cut(b, c); cut(c, a) })},
+	fault{"one-way partition", partition(func(victim, b, c *node) {
+		b.drop("ip saddr " + victim.address + " tcp dport 7445")
+		c.drop("ip saddr " + victim.address + " tcp dport 7445")
+	})},
+	fault{"packet loss", partition(func(victim, _, _ *node) { victim.drop("ip id & 3 == 0") })},
+	fault{"full disk", fillDisk},
+	fault{"stalled disk", stallDisk},
+	fault{"flipped bits in the log", corruption("raft/log.db")},
+	fault{"flipped bits in snapshots", corruption("raft/snapshots/*/state.bin")},
+)
+
+// TestFaults injects faults one after another, in rounds that have each kind once. The cluster must recover from each, and the
+// history of each round must be linearizable.
+func TestFaults(t *testing.T) {
+	nodes, kinds, count := newNodes(t, 3), slices.Clone(basicFaults), len(basicFaults)
+	if !testing.Short() {
+		kinds, count = slices.Clone(allFaults), *faultCount
+		for _, n := range nodes {
+			n.formatDisk()
+		}
+	}
+	c := newCluster(t, currentRelease, nodes)
+	if !testing.Short() {
+		c.forceSnapshots()
+	}
+	random := rand.New(rand.NewPCG(*faultSeed, 0))
+	injected, writes := 0, uint64(0)
+	for ; injected < count; injected += len(kinds) {
+		random.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+		writes += c.underLoad(func() {
+			for _, f := range kinds {
+				victim, role := c.leader(), "leader"
+				duration := longestFault
+				if !testing.Short() {
+					if random.IntN(3) == 0 {
+						victim, role = after(nodes, victim), "follower"
+					}
+					duration = time.Duration(100+random.Int64N(longestFault.Milliseconds()-100)) * time.Millisecond
+				}
+				t.Logf("%s: %s, %s %s, for %s", time.Now().Format(time.TimeOnly), f.name, role, victim.name, duration)
+				f.inject(c, victim, func() { <-time.After(duration) })
+			}
+			c.leader()
+		})
+	}
+	if !testing.Short() {
+		t.Logf("seed %d: %d acknowledged writes, each applied exactly once", *faultSeed, writes)
+		result("faults_survived", float64(injected), "faults", 5000, injected >= 5000)
+	}
+}
+
+func result(name string, value float64, unit string, goal float64, met bool) {
+	verdict := map[bool]string{true: "ok", false: "short"}[met]
+	fmt.Printf("RESULT raft_%s %.4g %s goal %.4g %s\n", name, value, unit, goal, verdict)
+}
+
+// forceSnapshots restores the current state, which leaves a snapshot with a written value on every server's disk.
+func (c *cluster) forceSnapshots() {
+	eventually(c.t, "the first write succeeds", func(ctx context.Context) error { return c.nodes[0].write(ctx, valuePrefix) })
+	c.cli(c.leader(), "cluster snapshot save "+c.dir+"/snapshot")
+	c.cli(c.leader(), "cluster snapshot restore --yes "+c.dir+"/snapshot")
+}
+
+// outage stops a server with a signal, damages its disk, and starts it again.
+func outage(signal syscall.Signal, damage func(*node)) func(*cluster, *node, func()) {
+	return func(c *cluster, victim *node, hold func()) {
+		victim.stop(signal)
+		damage(victim)
+		hold()
+		c.start(victim)
+	}
+}
+
+func blackout(c *cluster, _ *node, _ func()) {
+	for _, n := range c.nodes {
+		check(c.t, n.process.Kill())
+	}
+	for _, n := range c.nodes {
+		<-n.exited
+		dropUnsyncedData(n)
+		c.start(n)
+	}
+}
+
+// pause looks to the victim as if all its clocks had jumped ahead.
+func pause(c *cluster, victim *node, hold func()) {
+	check(c.t, victim.process.Signal(syscall.SIGSTOP))
+	hold()
+	check(c.t, victim.process.Signal(syscall.SIGCONT))
+}
+
+// partition filters packets. Clients still reach every server, so a deposed leader has the chance to answer with stale data.
+func partition(filter func(victim, b, c *node)) func(*cluster, *node, func()) {
+	return func(c *cluster, victim *node, hold func()) {
+		next := after(c.nodes, victim)
+		filter(victim, next, after(c.nodes, next))
+		hold()
+		for _, n := range c.nodes {
+			shell(c.t, "nsenter --net=/run/netns/%s nft flush ruleset", n.name)
+		}
+	}
+}
+
+func cut(a, b *node) {
+	a.drop("ip saddr " + b.address)
+	b.drop("ip saddr " + a.address)
+}
+
+// formatDisk gives a node an ext4 file system of its own.
+func (n *node) formatDisk() {
+	shell(n.t, "truncate -s 256M %[1]s.img; mkfs.ext4 -q -b 4096 -m 0 %[1]s.img; mount -o loop %[1]s.img %[1]s", n.disk)
+	n.t.Cleanup(func() {
+		n.stop(syscall.SIGKILL)
+		shell(n.t, "umount %s", n.disk)
+	})
+}
+
+// ownDisk returns the node's mount point. It fails without one, because the fault would then hit the host's file system.
+func (n *node) ownDisk() string {
+	shell(n.t, "mountpoint %s", n.disk)
+	return n.disk
+}
+
+// dropUnsyncedData shuts the file system down without flushing data or journal, as a power loss does, and mounts it again.
+func dropUnsyncedData(n *node) {
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH in linux/ext4.h
+	root, err := os.Open(n.ownDisk())
+	check(n.t, err)
+	check(n.t, unix.IoctlSetPointerInt(int(root.Fd()), shutdown, noLogFlush))
+	check(n.t, root.Close())
+	shell(n.t, "umount %[1]s; mount -o loop %[1]s.img %[1]s", n.disk)
+}
+
+func fillDisk(c *cluster, victim *node, hold func()) {
+	shell(c.t, "cd %s; ! fallocate -l 1G filler; test $(stat -f -c %%a .) -lt 256", victim.ownDisk())
+	hold()
+	check(c.t, os.Remove(filepath.Join(victim.disk, "filler")))
+}
+
+func stallDisk(c *cluster, victim *node, hold func()) {
+	shell(c.t, "fsfreeze --freeze %s", victim.ownDisk())
+	defer shell(c.t, "fsfreeze --unfreeze %s", victim.disk)
+	hold()
+}
+
+func editFile(t testing.TB, path string, edit func([]byte) []byte) {
+	data, err := os.ReadFile(path)
+	check(t, err)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_SYNC, 0)
+	check(t, err)
+	defer f.Close()
+	_, err = f.Write(edit(data))
+	check(t, err)
+}
+
+// tearCommit leaves the log as if the power had failed halfway through the next commit. bbolt commits by overwriting the older
+// of its two meta pages; here that page has its new transaction id but its old checksum.
+func tearCommit(n *node) {
+	const txid = 64 // offset in a meta page
+	editFile(n.t, n.data("raft/log.db"), func(db []byte) []byte {
+		older, newer := db[txid:], db[os.Getpagesize()+txid:]
+		if binary.NativeEndian.Uint64(older) > binary.NativeEndian.Uint64(newer) {
+			older, newer = newer, older
+		}
+		binary.NativeEndian.PutUint64(older, binary.NativeEndian.Uint64(newer)+1)
+		return db
+	})
+}
+
+// corruption flips one bit of each written value in a server's files. The server must refuse to start and name the remedy, which
+// is then applied.
+func corruption(pattern string) func(*cluster, *node, func()) {
+	return func(c *cluster, victim *node, _ func()) {
+		// The log needs a value that is newer than the snapshot.
+		before := c.register()
+		eventually(c.t, victim.name+" has a new value", func(ctx context.Context) error {
+			if r, err := victim.read(ctx); err != nil || r == before {
+				return fmt.Errorf("it has %v: %w", r, err)
+			}
+			return nil
+		})
+		victim.stop(syscall.SIGKILL)
+		files, err := filepath.Glob(victim.data(pattern))
+		check(c.t, err)
+		flipped := []byte(valuePrefix)
+		flipped[0] ^= 1
+		for _, path := range files {
+			editFile(c.t, path, func(data []byte) []byte { return bytes.ReplaceAll(data, []byte(valuePrefix), flipped) })
+		}
+		if c.start(victim); c.becomesReady(victim) || !strings.Contains(shell(c.t, "tail -n 1 %s", victim.log), "join again") {
+			c.t.Fatalf("%s did not report the damage in %q", victim.name, files)
+		}
+		survivor := after(c.nodes, victim)
+		c.cli(survivor, "cluster remove --yes "+victim.name)
+		check(c.t, os.RemoveAll(victim.data()))
+		c.join(victim, survivor)
+	}
+}
