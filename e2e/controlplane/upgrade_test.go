@@ -20,17 +20,36 @@ func TestUpgradeAndRollback(t *testing.T) {
 	shell(t, "git -C ../.. archive %s | tar -xC %s; cd %[2]s; go build -trimpath -ldflags='-s -w' ./cmd/provisionr", previousCommit, dir)
 	previousRelease := dir + "/provisionr"
 
-	c := newCluster(t, previousRelease, newNodes(t, 3))
-	c.underLoad(func() {
-		c.rollingRestart(c.nodes, currentRelease, "--hold-feature-level")
-		c.rollingRestart(c.nodes, previousRelease)
-		c.rollingRestart(c.nodes, currentRelease)
-		eventually(t, "the feature level rises", func(ctx context.Context) error {
-			r, err := provisionrv1.NewClusterServiceClient(c.nodes[0].conn).GetCluster(ctx, &provisionrv1.GetClusterRequest{})
-			if level := r.GetCluster().GetFeatureLevel(); err == nil && level <= previousLevel {
-				return fmt.Errorf("it is %d", level)
+	t.Run("with agents", func(t *testing.T) {
+		// Simulated machines live in the process of their owner. It is never restarted and accepts no agents itself, so agents
+		// of the previous release have their sessions with the three servers that change.
+		c := newCluster(t, previousRelease, newNodes(t, 4))
+		servers, owner := c.nodes[:3], c.nodes[3]
+		shell(t, `nsenter --net=/run/netns/%s nft 'table ip t { chain in { type filter hook input priority 0; tcp dport 7444 reject; }; }'`, owner.name)
+		machines := c.changePool(owner, "first")
+		c.underLoad(func() {
+			for _, program := range []string{currentRelease, previousRelease} {
+				c.rollingRestart(servers, program)
+				if now := c.changePool(owner, program); now != machines {
+					t.Errorf("the machines were %s and are now %s", machines, now)
+				}
 			}
-			return err
+		})
+	})
+
+	t.Run("feature level", func(t *testing.T) {
+		c := newCluster(t, previousRelease, newNodes(t, 3))
+		c.underLoad(func() {
+			c.rollingRestart(c.nodes, currentRelease, "--hold-feature-level")
+			c.rollingRestart(c.nodes, previousRelease)
+			c.rollingRestart(c.nodes, currentRelease)
+			eventually(t, "the feature level rises", func(ctx context.Context) error {
+				r, err := provisionrv1.NewClusterServiceClient(c.nodes[0].conn).GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+				if level := r.GetCluster().GetFeatureLevel(); err == nil && level <= previousLevel {
+					return fmt.Errorf("it is %d", level)
+				}
+				return err
+			})
 		})
 	})
 }
@@ -42,4 +61,32 @@ func (c *cluster) rollingRestart(nodes []*node, program string, flags ...string)
 		c.start(n, flags...)
 		c.leader()
 	}
+}
+
+// changePool gives a file of five machines new content, waits until all are ready, and returns their ids.
+func (c *cluster) changePool(owner *node, content string) (ids string) {
+	c.cli(c.nodes[0], fmt.Sprintf(`apply --yes --timeout 2m -f - <<END
+{apiVersion: provisionr/v1, kind: Provider, metadata: {name: sim}, spec: {sim: {owner: %s, boot: 10ms}}}
+---
+{apiVersion: provisionr/v1, kind: Network, metadata: {name: sim}, spec: {provider: sim, cidr: 127.93.7.0/24, managed: true}}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web}
+spec: {size: 5, provider: sim, network: sim, os: {distribution: debian, release: "12"}, files: [{path: /etc/motd, content: %q}]}
+END`, owner.name, content))
+	eventually(c.t, "five machines are ready", func(ctx context.Context) error {
+		r, err := provisionrv1.NewMachineServiceClient(c.nodes[0].conn).ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
+		var ready []string
+		for _, m := range r.GetMachines() {
+			if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
+				ready = append(ready, m.GetMetadata().GetName())
+			}
+		}
+		if ids = fmt.Sprint(ready); err == nil && len(ready) != 5 {
+			return fmt.Errorf("ready are %s", ids)
+		}
+		return err
+	})
+	return ids
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,7 +25,9 @@ func generationProven(p *provisionrv1.Pool, now scene) bool {
 	}
 	for _, m := range now.machines {
 		s := m.GetStatus()
-		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetProvenGeneration() < generation) {
+		// Until an upgrade has raised the feature level, servers record no proven generation.
+		proven := cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration())
+		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || s.GetPhase() == provisionrv1.Phase_PHASE_READY && proven < generation) {
 			return false
 		}
 	}
