@@ -85,7 +85,8 @@ test-unit: ## Run the tests that need nothing but Go
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
 # server/reconcile, whose tests live through hours of virtual time: test-all-race has it.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/stub ./agent/watch ./agent/confirm ./dnsserver ./dnsserver/transfer \
-	./server/api ./server/consensus ./server/dnszone ./server/fleet ./server/member ./server/session ./server/state
+	./server/api ./server/consensus ./server/dnszone ./server/fleet ./server/member ./server/session ./server/state \
+	./server/workflow
 
 .PHONY: test-race
 test-race: ## Run the concurrent packages under the race detector

@@ -8,9 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -64,17 +61,6 @@ func (s *Snapshot) RunLimitReached() bool {
 		}
 	}
 	return n >= MaxActiveRuns
-}
-
-// ShallowCopy returns a message whose fields may be assigned. Its submessages, lists and maps are shared with m and must not be
-// modified. Runs hold megabytes of results, which makes proto.Clone too expensive for each of their changes.
-func ShallowCopy[M proto.Message](m M) M {
-	c := m.ProtoReflect().New()
-	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		c.Set(f, v)
-		return true
-	})
-	return c.Interface().(M)
 }
 
 // CurrentStep returns the step that a run began last, or nil.

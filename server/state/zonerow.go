@@ -60,16 +60,17 @@ func (r *ZoneRow) written() *provisionrv1.Zone {
 
 // WithoutRecords returns a copy of a zone without records, which shares everything else with it but the specification itself.
 func WithoutRecords(z *provisionrv1.Zone) *provisionrv1.Zone {
-	out := shallow(z)
+	out := ShallowCopy(z)
 	if z.GetSpec() != nil {
-		out.Spec = shallow(z.Spec)
+		out.Spec = ShallowCopy(z.Spec)
 		out.Spec.Records = nil
 	}
 	return out
 }
 
-// shallow copies the fields of a message, known or not.
-func shallow[M proto.Message](m M) M {
+// ShallowCopy returns a message whose fields may be assigned. Its submessages, lists and maps are shared with m and must not be
+// modified. Zones and runs hold megabytes, which makes proto.Clone too expensive for each of their changes.
+func ShallowCopy[M proto.Message](m M) M {
 	out := m.ProtoReflect().New()
 	ShareFields(out.Interface(), m)
 	out.SetUnknown(m.ProtoReflect().GetUnknown())
