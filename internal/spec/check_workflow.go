@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"net/url"
@@ -200,8 +201,17 @@ func (f *flow) approval(path string, a *provisionrv1.Approval) {
 	}
 }
 
+// triggerEvents can start a run. The list is closed because a misspelt event would never fire, and nobody would notice.
+var triggerEvents = []string{
+	"PoolReady", "PoolScaled", "MachineReady", "MachineDegraded", "MachineFailed", "MachineDraining", "ProofFailed", "ProofRecovered",
+	"DriftRepaired", "RolloutHalted", "RolloutUndone", "SecretChanged", "BackupFailing", "WorkflowSucceeded", "WorkflowFailed",
+}
+
 func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
 	f.one(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
+	if event := t.GetEvent(); event != "" && !slices.Contains(triggerEvents, event) {
+		f.complain(join(path, "event"), cmp.Or(near(event, triggerEvents), "docs/workflows.md lists them"), "%s is not an event that can start a run", show(event))
+	}
 	if t.GetSchedule() != "" {
 		if _, err := schedule.Parse(t.GetSchedule(), t.GetTimezone()); err != nil {
 			f.complain(join(path, "schedule"), errs.HintOf(err), "%s", err)
