@@ -69,8 +69,8 @@ func cached(h *host.Host) (*desired.State, error) {
 	return state, nil
 }
 
-// Repeat measures what a check costs inside an agent that runs: the mean CPU time of times checks by content, with nothing
-// remembered, and of as many that remember what they saw, as every check but the slow ones does.
+// Repeat measures the mean CPU time of a check in a running agent. It runs times checks that compare content with no cached state,
+// then as many that reuse cached state, as all but the slow checks do.
 func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 	state, err := cached(h)
 	if err != nil {

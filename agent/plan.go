@@ -28,9 +28,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/vpn"
 )
 
-// Resources is everything that a desired state asks of a machine. The order is that of the runner where no resource
-// declares another: names and time first, then the kernel and disks, then software and accounts, then what uses them, and last
-// what may cut the machine off or be cut off.
+// Resources returns all resources of a desired state, in the order used unless one declares a dependency: names and time, kernel
+// and disks, software and accounts, their consumers, and last those that can break connectivity or be affected by its loss.
 func Resources(s *desired.State, h *host.Host) []converge.Resource {
 	var all []converge.Resource
 	for _, kind := range []func(*desired.State, *host.Host) []converge.Resource{

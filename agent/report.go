@@ -152,8 +152,8 @@ func (r *reporter) event(c *agentv1.ResourceChange) {
 	r.put(r.status, nil, []*agentv1.ResourceChange{c})
 }
 
-// learned notes facts, and reports them where they are new, or anyway. Before the first run has ended they wait for it: a
-// report that knows nothing else would say that the machine is not as desired.
+// learned stores facts and reports them if they changed or anyway is set. The report waits for the first run to end, because one
+// without a run's result would imply that the machine is not as desired.
 func (r *reporter) learned(f *agentv1.Facts, anyway bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,8 +14,7 @@ import (
 // within a second or two.
 const steady = 2 * time.Second
 
-// settling knows which desired state the machine is in, for as long as it has been so: what is proven of a service that was
-// started a moment ago says little.
+// settling tracks which desired state the machine is in and since when, because proofs of a just-started service are unreliable.
 type settling struct {
 	mu    sync.Mutex
 	state []byte

@@ -30,7 +30,7 @@ type Status struct {
 	// PoolGeneration and Run are of the last finished run.
 	PoolGeneration uint64     `json:"pool_generation"`
 	Run            *RunStatus `json:"run,omitempty"`
-	// Turn says what the machine waits for with what would interrupt its service; nil where nothing waits.
+	// Turn describes the service-interrupting changes that wait for the machine's turn; nil if there are none.
 	Turn *TurnStatus `json:"turn,omitempty"`
 	// Proofs are the newest outcome of each.
 	Proofs []ProofStatus `json:"proofs,omitempty"`
@@ -45,7 +45,7 @@ type Status struct {
 // maxDrift bounds the number of repairs listed.
 const maxDrift = 20
 
-// DriftStatus is one repair of what was right before, or that something differs where it is only looked at.
+// DriftStatus describes one drift that was repaired or, in audit mode, only detected.
 type DriftStatus struct {
 	At       time.Time `json:"at"`
 	Resource string    `json:"resource"`

@@ -62,8 +62,8 @@ func Render(s Seed) ([]byte, error) {
 	for _, f := range files {
 		writeFile(&b, f)
 	}
-	// Enabling has systemd read the unit files, once for both: each time costs a booting machine a quarter of a second.
-	// Without --no-block the rest of the boot would wait for the download.
+	// One command enables both units, because each systemd reload adds a quarter of a second to the boot. Without --no-block the rest
+	// of the boot would wait for the download.
 	b.WriteString("runcmd:\n")
 	b.WriteString("- [systemctl, enable, " + BootstrapUnit + ", " + AgentUnit + "]\n")
 	b.WriteString("- [systemctl, start, --no-block, " + BootstrapUnit + "]\n")

@@ -110,8 +110,8 @@ func tune(fd int, shared, wildcard bool) error {
 			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, o.plain, socketBuffer)
 		}
 	}
-	// No answer is fragmented, and forged ICMP does not talk us into it: in fragments, answers can be forged (RFC 9715).
-	// A socket knows only the options of its families.
+	// Never fragment answers, even after forged ICMP messages: fragments can be spoofed (RFC 9715). Errors are ignored because a
+	// socket supports only the options of its address families.
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE)
 	if !wildcard {

@@ -29,8 +29,8 @@ type mmsghdr struct {
 	n   uint32
 }
 
-// batch holds what one recvmmsg read and what one sendmmsg is to write. This file alone knows that the kernel sees its
-// memory: nothing in it moves after newBatch, and every length that the kernel sets is bounded by the one given to it.
+// batch holds the buffers for one recvmmsg and one sendmmsg. Only this file deals with the kernel's access to them: nothing moves
+// after newBatch, and every length that the kernel sets is bounded by the length passed in.
 type batch struct {
 	received, answers         [batchSize]mmsghdr
 	receivedParts, answerPart [batchSize]unix.Iovec

@@ -115,7 +115,7 @@ func (r *responder) permit(k kind) permit {
 	return r.s.limiter.take(a)
 }
 
-// settle has the limiter know of all answers so far.
+// settle reports all answers so far to the rate limiter.
 func (r *responder) settle() {
 	for i := range r.asker.accounts {
 		r.asker.accounts[i].close()

@@ -16,7 +16,7 @@ import (
 // maxID bounds [Config.ID], in octets.
 const maxID = 64
 
-// ErrTooLarge is the error of an answer over UDP that is larger than its source may get.
+// ErrTooLarge means that a UDP answer exceeds the size limit for its client.
 var ErrTooLarge = errors.New("dnsserver: the answer is too large for udp")
 
 // Config of a Server.
@@ -34,34 +34,33 @@ type Config struct {
 	// Readers is the number of goroutines that read UDP, each from a socket of its own, per address. Zero means one per
 	// processor.
 	Readers int
-	// ID is who we are, for clients that ask (RFC 5001): at most 64 octets. Empty means that we do not say.
+	// ID is the server's NSID (RFC 5001), at most 64 octets. If empty, none is sent.
 	ID string
 
-	// Known reports whether a source's network is one where sources are not forged. Others get over UDP at most three
-	// times the octets of their query, unless they show a cookie, and count against RateLimit. It is called for every
-	// query, by many goroutines. Nil means that all are.
+	// Known reports whether a source is in a network trusted not to spoof addresses. Other sources are subject to RateLimit and,
+	// without a cookie, get UDP answers of at most three times the query's size. It is called concurrently, for every query. Nil
+	// trusts all sources.
 	Known func(netip.Addr) bool
-	// RateLimit is how many answers of one kind (positive, NODATA, NXDOMAIN, errors, expensive) an unknown IPv4 /24 or
-	// IPv6 /56 gets in a second over UDP. Of those beyond it every second is truncated, the others are not sent. With a
-	// cookie and over TCP only what Online signs counts; beyond the limit it is SERVFAIL. Zero means no limit.
+	// RateLimit is the number of UDP answers per second of one kind (positive, NODATA, NXDOMAIN, errors, expensive) for an unknown
+	// IPv4 /24 or IPv6 /56. Excess answers are alternately truncated and dropped. With a cookie or over TCP, only answers signed by
+	// Online count, and excess queries get SERVFAIL. Zero means no limit.
 	RateLimit int
-	// Cookies returns the secret of server cookies (RFC 7873, RFC 9018) and the one before, which is still accepted. All
-	// servers of a zone should have the same. It is called for every batch of queries. Nil, or zero secrets, mean that
-	// there are none.
+	// Cookies returns the current server cookie secret (RFC 7873, RFC 9018) and the previous one, which is still accepted. All servers
+	// of a zone should share them. It is called for every batch of queries. Nil, or zero secrets, disable cookies.
 	Cookies func() [2][16]byte
 
 	// Fallback answers well-formed questions that no zone answers. It returns a complete message, or nothing to stay
 	// silent; ctx ends with the server. Nil means REFUSED.
 	Fallback func(ctx context.Context, query []byte, tcp bool) []byte
-	// Special answers what is more than a question: AXFR, IXFR, NOTIFY and what is signed with TSIG. It calls send with
-	// each message; the options belong into the OPT record of the first, where it has one. Over UDP there is one, of at most as many octets as the source may get, else send returns
-	// [ErrTooLarge]; over TCP send returns an error when the client does not read. An error of Special closes a TCP
-	// connection. Nil means REFUSED, and NOTIMP to NOTIFY.
+	// Special handles AXFR, IXFR, NOTIFY and TSIG-signed messages. It calls send for each response message, and puts options in the
+	// first one's OPT record, if any. UDP allows one message, and send returns [ErrTooLarge] if it exceeds the source's size limit.
+	// Over TCP, send fails if the client does not read, and an error from Special closes the connection. Nil means REFUSED, or NOTIMP
+	// for NOTIFY.
 	Special func(ctx context.Context, from netip.AddrPort, query []byte, tcp bool, options []byte, send func(msg []byte) error) error
 	// Online answers questions about zones that are signed as they are asked. It returns a message that ends in an OPT
 	// record without options, to which the server adds its own, or nothing to stay silent. Nil means SERVFAIL.
 	Online func(ctx context.Context, set *zone.Set, query []byte, tcp bool) []byte
-	// MaxFallback bounds the UDP queries that wait for these three; further ones are dropped. Zero means 256.
+	// MaxFallback bounds the UDP queries waiting for Fallback, Special or Online; further ones are dropped. Zero means 256.
 	MaxFallback int
 }
 
@@ -112,9 +111,8 @@ func setDefault[T int | time.Duration](v *T, value T) {
 	}
 }
 
-// Set replaces all zones at once: no answer mixes two sets, and none that is asked for after Set returned is of the zones
-// before, but for queries that had arrived by then. It refuses two zones of one origin, and then changes nothing. Before
-// the first Set all questions get SERVFAIL.
+// Set replaces all zones atomically: no answer mixes two sets, and queries that arrive after Set returns see the new zones. If two
+// zones have the same origin, it fails and changes nothing. Before the first Set all questions get SERVFAIL.
 func (s *Server) Set(zones []*zone.Zone) error {
 	set, err := zone.NewSet(zones)
 	if err != nil {
@@ -124,10 +122,10 @@ func (s *Server) Set(zones []*zone.Zone) error {
 	return nil
 }
 
-// Use is [Server.Set] of a set that is made already, as for several servers.
+// Use is like [Server.Set] but takes an existing set, which several servers may share.
 func (s *Server) Use(set *zone.Set) { s.set.Store(set) }
 
-// Current returns the zones that are being answered from; nil before the first Set.
+// Current returns the zones being served, or nil before the first Set.
 func (s *Server) Current() *zone.Set { return s.set.Load() }
 
 // known reports whether a source's network is one where sources are not forged.

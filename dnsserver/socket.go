@@ -52,7 +52,7 @@ func newSocket(conn *net.UDPConn) (*socket, error) {
 	return s, nil
 }
 
-// watch has the poller see what arrives, or not. What has arrived before is seen too.
+// watch adds the socket to the poller or removes it. Packets that arrived before it was added are reported too.
 func (s *socket) watch(on bool) error {
 	if s.watched == on {
 		return nil

@@ -4,17 +4,17 @@ import "sync/atomic"
 
 // Stats counts what a server did since it was made.
 type Stats struct {
-	// Queries are all messages that came, TCP those of them that came over it.
+	// Queries counts all messages received, and TCP those received over TCP.
 	Queries, TCP uint64
 	// Positive, NoData and NameError are complete answers from the zones; Truncated those that were cut.
 	Positive, NoData, NameError, Truncated uint64
-	// Refused are answers to questions about names of others and to what is not allowed, Failed all other codes.
+	// Refused counts REFUSED answers (names outside the zones, disallowed requests), and Failed all other error codes.
 	Refused, Failed uint64
-	// Ignored are messages that are no queries.
+	// Ignored counts messages that are not queries.
 	Ignored uint64
-	// Limited are answers that the rate limit kept back, Slipped those that it cut.
+	// Limited counts answers that the rate limit dropped, and Slipped those it truncated.
 	Limited, Slipped uint64
-	// Deferred went to the fallback, to online signing or to transfers; Overflowed found no room there.
+	// Deferred counts queries passed to Fallback, Online or Special, and Overflowed those dropped because too many were waiting.
 	Deferred, Overflowed uint64
 	// Cookies are queries with a valid server cookie.
 	Cookies uint64

@@ -72,7 +72,7 @@ func (r *reader) run(ctx context.Context) {
 			pause(ctx)
 			continue
 		case n == batchSize:
-			// There is more to come. Where it cannot be told so, the poller sees it all, which costs time and no more.
+			// More packets are expected, so stop polling. If that fails, the extra poller events only cost time.
 			_ = r.socket.watch(false)
 		}
 		r.answer(ctx, n)

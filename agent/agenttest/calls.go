@@ -93,7 +93,7 @@ func (s *Server) Fetch(r *agentv1.FetchRequest, stream grpc.ServerStreamingServe
 	return nil
 }
 
-// Ask has the agent do one thing and returns its answer; reports that come meanwhile are acknowledged.
+// Ask sends the agent a request and returns its answer, acknowledging any reports that arrive meanwhile.
 func (s *Session) Ask(t testing.TB, ask *agentv1.Ask) *agentv1.Answer {
 	t.Helper()
 	s.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Ask{Ask: ask}})

@@ -48,8 +48,8 @@ type Timers interface {
 	Disarm(ctx context.Context, name string) error
 }
 
-// Admitter is implemented by a guarded resource that knows who may reach a port once it is as desired: whom it keeps out on
-// purpose need not confirm it.
+// Admitter is implemented by guarded resources that can report whether their desired state lets a source reach a port. Sources that
+// are blocked on purpose need not confirm the change.
 type Admitter interface {
 	Admits(port uint16, source netip.Addr) bool
 }

@@ -38,7 +38,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Plan is what a desired state asks for.
+// Plan holds the resources of a desired state and how to apply them.
 type Plan struct {
 	Resources []Resource
 	// Epoch stands for the desired state; it comes back in Report.

@@ -56,9 +56,8 @@ type slot struct {
 	index uint32
 }
 
-// Decode builds the State that a Desired message stands for. Body returns the body of a component by its hash.
-// Components with unknown names are ignored: a newer server may send more than this agent knows.
-// All errors have kind errs.Invalid; the result obeys every bound of the proto definitions.
+// Decode builds the State for a Desired message. Body returns a component's body by its hash. Unknown components, which a newer
+// server may send, are ignored. All errors have kind errs.Invalid; the result obeys every bound of the proto definitions.
 func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool)) (*State, error) {
 	if err := Check(d); err != nil {
 		return nil, err

@@ -95,7 +95,7 @@ func (s *Systemd) Unit(ctx context.Context, name string) (Unit, error) {
 	return u, nil
 }
 
-// template is Unit for a template, which systemd knows as a file only.
+// template implements Unit for a template, which exists in systemd only as a unit file.
 func (s *Systemd) template(ctx context.Context, name string) (Unit, error) {
 	conn, err := s.dial(ctx)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 )
 
-// hadoop are the proofs of the profile of that name: what Hadoop's daemons, Kerberos and Java ask of names and clocks. A
-// DataNode whose address has no name, or two, is refused; Kerberos takes the canonical name; Java asks PTR records directly
-// and knows no /etc/hosts then; a daemon that binds its own name to a loopback address is alone.
+// hadoop returns the hadoop profile's proofs of names and clocks. A DataNode is refused unless its address has exactly one name;
+// Kerberos uses the canonical name; Java queries PTR records directly, bypassing /etc/hosts; and a daemon whose own name resolves
+// to loopback is unreachable.
 func (p *Prover) hadoop(s *desired.State) []proof {
 	if !slices.Contains(s.Pool.GetProfiles(), "hadoop") {
 		return nil
@@ -28,7 +28,7 @@ func (p *Prover) hadoop(s *desired.State) []proof {
 	}
 }
 
-// uniqueName proves that the machine's name is a full one, and that no other machine that this one knows has it.
+// uniqueName proves that the machine's name is fully qualified and that no other member in its desired state has it.
 func uniqueName(s *desired.State) verdict {
 	fqdn := s.Machine.GetFqdn()
 	expected := cmp.Or(fqdn, "a name") + " is dotted and unique"

@@ -15,7 +15,7 @@ import (
 // replicaTTL is the TTL of what the stub answers itself, in seconds: asking again costs nothing.
 const replicaTTL = 5
 
-// replica makes a partial zone for each zone of the cluster, with what the desired state knows of it.
+// replica builds a partial zone for each zone of the cluster from the names in the desired state.
 func replica(state *desired.State) ([]*zone.Zone, error) {
 	configs := map[string]*zone.Config{}
 	for _, origin := range state.Machine.GetZones() {

@@ -17,7 +17,7 @@ type chain struct {
 	wires map[string]string
 }
 
-// mend links the names that are made anew, and the names before those that come or go: no other link of the chain changes.
+// mend updates the NSEC links of rebuilt names and of the predecessors of added or removed names. No other link changes.
 func (r *run) mend() error {
 	c := chain{base: r.base, gone: map[string]string{}, wires: map[string]string{}}
 	var moved []*name
@@ -56,8 +56,8 @@ func (r *run) mend() error {
 	return nil
 }
 
-// before returns the name that stands before another one that comes or goes: in the new ring, or a name that goes too and
-// so has somebody before it linked anew. The origin, which is never gone, comes first.
+// before returns the predecessor of an added or removed name. It is either in the new ring, or is being removed too, in which case
+// its own predecessor is relinked. The origin comes first and is never removed.
 func (c *chain) before(n *name) (string, error) {
 	text, _ := c.base.Neighbours(zone.TextName(n.wire))
 	before, err := zone.AppendName(nil, text)

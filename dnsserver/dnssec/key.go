@@ -45,7 +45,7 @@ type Key struct {
 	tag     uint16
 }
 
-// Generate makes a key for a zone whose tag is none of those taken: tags tell the keys of a zone apart.
+// Generate creates a key for a zone. Its tag differs from all in taken, because tags identify a zone's keys.
 func Generate(origin string, taken ...uint16) (*Key, error) {
 	for {
 		private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

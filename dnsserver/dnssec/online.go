@@ -77,8 +77,8 @@ func (o *Online) SetKeys(keys []KeyState) error {
 	return nil
 }
 
-// KeyRecords returns the DNSKEY, CDS and CDNSKEY records of the keys of a zone, which belong to the origin of a zone that is
-// signed online, for those who ask without DO. A [Signer] adds them by itself.
+// KeyRecords returns the DNSKEY, CDS and CDNSKEY records for a zone's keys. Add them to the origin of an online-signed zone, so
+// that queries without DO find them. A [Signer] adds them itself.
 func KeyRecords(origin string, keys []KeyState) []zone.Record {
 	owner, err := zone.AppendName(nil, origin)
 	if err != nil {
@@ -88,9 +88,9 @@ func KeyRecords(origin string, keys []KeyState) []zone.Record {
 	return keyRecords(slices.DeleteFunc(slices.Clone(keys), func(k KeyState) bool { return k.Key.origin != origin }))
 }
 
-// Answer returns the answer to a query with DO about a zone that is signed online: what [zone.Set.Answer] leaves with the
-// outcome [zone.Sign]. Its last record is an OPT without options. Nil means no answer: ctx ended, or the query is none.
-// It never exceeds what the sender takes, at most [zone.MaxUDP] octets over UDP.
+// Answer answers a DO query for an online-signed zone, one for which [zone.Set.Answer] returns [zone.Sign]. The answer ends in an
+// OPT record without options and fits the client's size limit, at most [zone.MaxUDP] octets over UDP. It is nil if ctx ended or the
+// message is not a well-formed question.
 func (o *Online) Answer(ctx context.Context, set *zone.Set, query []byte, tcp bool) []byte {
 	var q zone.Query
 	if zone.Parse(query, &q) != zone.Ask {

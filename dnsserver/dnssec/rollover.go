@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// State is how far a key is. A key is published first, so that resolvers learn it before it signs; then active; then
-// retired, while resolvers still remember what it signed. The first key of a zone is active at once.
+// State is a key's stage in a rollover: first published, so that resolvers learn it before it signs; then active; then retired,
+// while its signatures may still be cached. The first key of a zone is active immediately.
 type State uint8
 
 const (

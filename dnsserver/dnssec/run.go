@@ -25,7 +25,7 @@ type run struct {
 	soa          zone.Record
 	// negative is the TTL of the NSEC records (RFC 9077): that of negative answers.
 	negative uint32
-	// names are those whose records are made anew, by their wire form.
+	// names holds the names whose records are rebuilt, keyed by wire form.
 	names map[string]*name
 }
 
@@ -58,7 +58,7 @@ func (s *Signer) newRun(base, former *zone.Zone, serial uint32) (*run, error) {
 	}, nil
 }
 
-// everything makes all names anew.
+// everything rebuilds all names.
 func (r *run) everything(changes []zone.Change) error {
 	var owner string
 	var records []zone.Record
@@ -87,7 +87,7 @@ func (r *run) everything(changes []zone.Change) error {
 	return nil
 }
 
-// incremental makes anew the names that change, those whose turn came since the tick, and their neighbours in the chain.
+// incremental rebuilds the changed names, those due for re-signing since tick, and their neighbours in the chain.
 func (r *run) incremental(tick int64, changes []zone.Change) error {
 	before := schedule{tick: tick}
 	if tick != r.schedule.tick {
@@ -117,7 +117,7 @@ func (r *run) incremental(tick int64, changes []zone.Change) error {
 	return r.mend()
 }
 
-// load makes a name of base anew, as it is there.
+// load marks a name for rebuilding from its records in base.
 func (r *run) load(wire string) error {
 	if r.names[wire] != nil {
 		return nil

@@ -10,13 +10,13 @@ import (
 // longer than the time after which a secondary that lost us stops to answer (the SOA's expire). As long as it moves at least
 // every [Interval], that is Lifetime - 2*Interval (6 days).
 const (
-	// Tick is the step of the signing time: smaller differences make no difference.
+	// Tick is the resolution of the signing time.
 	Tick = time.Hour
-	// Lifetime is how long a signature is valid from the tick in which its name's turn was.
+	// Lifetime is how long a signature is valid, counted from the tick at which its name was due for signing.
 	Lifetime = 14 * 24 * time.Hour
-	// Interval is after how long each signature is made anew, provided that the signing time moves.
+	// Interval is how often each signature is renewed, provided that the signing time advances.
 	Interval = turns * Tick
-	// Backdating covers the clocks of resolvers that are late.
+	// Backdating allows for resolvers whose clocks are behind.
 	Backdating = time.Hour
 
 	turns = 96
@@ -39,7 +39,7 @@ func (s schedule) turn(owner string) int64 {
 // of returns the validity of a name's signatures. Owner is in wire form.
 func (s schedule) of(owner string) validity { return validityAt(s.turn(owner)) }
 
-// now returns the validity of what is signed anew at each tick.
+// now returns the validity period of signatures that are renewed at every tick.
 func (s schedule) now() validity { return validityAt(s.tick) }
 
 func validityAt(tick int64) validity {

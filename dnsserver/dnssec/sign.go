@@ -17,7 +17,7 @@ import (
 const (
 	// perWorker is how many names are worth a goroutine.
 	perWorker = 16
-	// progressStep is after how many names progress is told; fewer are done before anyone could look.
+	// progressStep is the number of names between progress reports. Smaller runs finish too quickly to need one.
 	progressStep = 2048
 )
 

@@ -24,8 +24,8 @@ type Config struct {
 	Keys []KeyState
 	// Signed is the signing time: what all servers have agreed on, not a clock. See [Tick].
 	Signed time.Time
-	// Progress, if set, is told how many names of a zone are signed, from several goroutines, when a run signs more than
-	// a few thousand of them.
+	// Progress, if set, is called with the number of names signed so far when a run signs more than a few thousand. It is called from
+	// several goroutines.
 	Progress func(done, total int)
 }
 
@@ -93,13 +93,12 @@ func checkKeys(states []KeyState) (keys []*Key, active *Key, err error) {
 // Origin returns the zone's name in lower case, with final dot.
 func (s *Signer) Origin() string { return s.active.origin }
 
-// Sign returns the changes that turn base into its next version, signed: the plain changes given, and what follows for
-// signatures and the NSEC chain. The caller passes them, with the same serial, to base.With. Records that signing makes -
-// RRSIG, NSEC, DNSKEY, CDS, CDNSKEY - are left out where the given changes have them. A version without changes has an SOA of
-// its own, and signatures whose turn came.
+// Sign returns the given changes plus the signature and NSEC changes that they require. Pass the result to base.With with the same
+// serial. RRSIG, NSEC, DNSKEY, CDS and CDNSKEY records in the input are ignored. Even without changes, the new version gets its own
+// SOA and renews the signatures that are due.
 //
-// Where base is not signed, or not with these keys, or the last signing time is [Interval] away, all of it is signed, until
-// ctx ends: a large one by half of the processors, as the others have to answer.
+// The whole zone is signed if base is unsigned, was signed with other keys, or its signing time is [Interval] or more away. Signing
+// stops when ctx ends. A large zone uses half of the processors, leaving the rest to answer queries.
 func (s *Signer) Sign(ctx context.Context, base *zone.Zone, serial uint32, changes []zone.Change) ([]zone.Change, error) {
 	r, err := s.newRun(base, base, serial)
 	if err != nil {
@@ -123,7 +122,7 @@ func (s *Signer) SignAll(ctx context.Context, base, former *zone.Zone) ([]zone.C
 	return r.finish(ctx, r.everything(nil))
 }
 
-// knows reports whether a zone has the active key. Its signatures of that key's tag are then that key's.
+// knows reports whether former contains the active key. If so, its signatures with that key tag were made by that key.
 func (s *Signer) knows(former *zone.Zone) bool {
 	own := s.active.data()
 	for r := range former.Records(s.Origin()) {

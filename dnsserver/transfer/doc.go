@@ -1,15 +1,15 @@
-// Package transfer gives copies of zones to secondary servers: whole ones (AXFR, RFC 5936), differences (IXFR, RFC 1995), and
-// word of changes (NOTIFY, RFC 1996).
+// Package transfer serves zones to secondary servers: full transfers (AXFR, RFC 5936), incremental transfers (IXFR, RFC 1995) and
+// change notifications (NOTIFY, RFC 1996).
 //
-// Every transfer needs a TSIG key of its zone (RFC 8945, [tsig]); all else is refused. A zone that is signed online is not
-// transferred at all: the copy could not sign.
+// A transfer is refused unless it is signed with a TSIG key of its zone (RFC 8945, [tsig]). Zones that are signed online are never
+// transferred, because the secondary could not sign its answers.
 //
 // Invariants:
 //
-//   - A transfer is of one version of the zone, the one that was answered from when it began.
-//   - Differences are those of the versions that were published: [Server.Delta] learns of each before it is answered from. Where
-//     they do not reach back far enough, or are longer than the zone, the whole zone is sent in their place.
+//   - A transfer sends the single version of the zone that was being served when it began.
+//   - Differences are between published versions: [Server.Delta] is called for each version before it is served. If they do not
+//     reach back far enough, or are larger than the zone, the whole zone is sent instead.
 //   - A zone without keys costs nothing: no differences are kept.
-//   - What is kept is bounded: the differences of a zone in octets, the transfers at a time, and for each zone and secondary one
-//     NOTIFY under way and one more to follow, which speaks for all changes until then.
+//   - The size of each zone's journal and the number of concurrent transfers are bounded. Each zone and secondary has at most one
+//     NOTIFY in flight and one queued, which covers all changes in between.
 package transfer

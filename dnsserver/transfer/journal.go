@@ -11,8 +11,8 @@ import (
 // DefaultJournalSize bounds the differences that are kept of one zone, in octets.
 const DefaultJournalSize = 4 << 20
 
-// A delta is the difference between two versions of a zone: the SOA before, the records that go, the SOA after, and the records
-// that come, in the order and, but for compression, in the form in which IXFR sends them.
+// A delta is the difference between two versions of a zone: the old SOA, the removed records, the new SOA and the added records, in
+// IXFR order and format but uncompressed.
 type delta struct {
 	from, to uint32
 	records  []byte
@@ -36,9 +36,9 @@ func NewJournal(limit int) *Journal {
 	return &Journal{limit: limit}
 }
 
-// Add appends the difference between two versions of the zone. Names are the owners that may differ; the apex counts as one of
-// them always. Nil means that nobody knows, and has the whole zones compared. What does not follow the last version that the
-// journal knows of, as after a restore, makes it begin anew; a version that was only made once more does not.
+// Add appends the difference between two versions of the zone. Names lists the owners that may differ, and the apex is always
+// included; if it is nil, the whole zones are compared. A difference that does not follow the journal's last version, as after a
+// restore, resets the journal. An identical rebuild of a version does not.
 func (j *Journal) Add(from, to *zone.Zone, names []string) {
 	// Beyond the size of the whole zone, generously reckoned, differences are of no use.
 	limit := min(j.limit, 4<<10+512*to.Len())

@@ -36,20 +36,20 @@ type target struct {
 	address netip.AddrPort
 }
 
-// notices are what the secondaries are still to be told.
+// notices tracks the notifications still to be sent to secondaries.
 type notices struct {
 	wake chan struct{}
 
 	mu sync.Mutex
 	// news are the origins that changed since Run last looked.
 	news map[string]bool
-	// pending has an entry for each target that is being told: true if there was a change since the message under way.
+	// pending has an entry for each target being notified: true if the zone changed since the message in flight.
 	pending map[target]bool
-	// codes are those of targets that did not want to be told.
+	// codes holds the response codes of targets that rejected a NOTIFY.
 	codes map[target]zone.Rcode
 }
 
-// Notify has the secondaries of the zones told that these changed. It does not wait. What was told before Run runs is told then.
+// Notify queues a NOTIFY to the zones' secondaries without blocking. Notifications queued before Run are sent when it starts.
 func (s *Server) Notify(origins ...string) {
 	s.notices.mu.Lock()
 	for _, origin := range origins {
@@ -82,7 +82,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 }
 
-// newTargets takes the news and returns the targets that nobody is telling yet; the others are told once more.
+// newTargets drains the changed zones and returns their targets with no NOTIFY in flight. The others are marked for another.
 func (s *Server) newTargets() []target {
 	s.notices.mu.Lock()
 	news := s.notices.news
@@ -103,7 +103,7 @@ func (s *Server) newTargets() []target {
 	return idle
 }
 
-// take reports whether the target is to be told of a change. If not, it forgets the target.
+// take reports whether a NOTIFY is due for the target. If not, it removes the target.
 func (n *notices) take(t target) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

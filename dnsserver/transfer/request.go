@@ -95,7 +95,7 @@ func (r *request) refuse(code zone.Rcode, options []byte) error {
 	return r.reply(r.q.Refuse(nil, code, &zone.Reply{Max: r.limit(), Options: slices.Concat(r.options, options)}))
 }
 
-// reply sends an answer of one message. Where that is more than the sender may get over UDP, it is told to come over TCP.
+// reply sends a single-message answer. One that exceeds the client's UDP limit is truncated, so that it retries over TCP.
 func (r *request) reply(msg []byte) error {
 	if len(msg) < headerSize {
 		return nil

@@ -33,21 +33,21 @@ type Config struct {
 
 // Policy says who may have copies of a zone. The zero Policy is nobody.
 type Policy struct {
-	// Keys are those of which a transfer needs one, and that may sign other questions about the zone. They count by what they
-	// are, not by name: a key of the same name that another zone has does not open this one.
+	// Keys authorize transfers and may sign other queries for the zone. A matching name is not enough: another zone's key of the same
+	// name grants no access.
 	Keys []tsig.Key
-	// Secondaries are told of changes.
+	// Secondaries receive a NOTIFY when the zone changes.
 	Secondaries []Secondary
 }
 
 // Secondary is a server that keeps a copy of a zone.
 type Secondary struct {
 	Address netip.AddrPort
-	// Key signs what the secondary is told. The zero key: nothing is signed.
+	// Key signs NOTIFY messages to the secondary. With the zero key they are unsigned.
 	Key tsig.Key
 }
 
-// Server answers what is more than a question, and tells secondaries of changes. It is safe for concurrent use.
+// Server handles transfers, NOTIFY and TSIG-signed queries, and notifies secondaries. It is safe for concurrent use.
 type Server struct {
 	cfg     Config
 	slots   chan struct{}
@@ -81,8 +81,8 @@ func New(cfg Config) (*Server, error) {
 	}, nil
 }
 
-// Delta notes the difference between two versions of a zone, of which the second is about to be published; see [Journal.Add].
-// A version that it is not told of costs the secondaries a whole transfer. To nil means that the zone goes.
+// Delta records the difference between two versions of a zone before the second is published; see [Journal.Add]. Skipping a version
+// forces secondaries into a full transfer. If to is nil, the zone is being removed.
 func (s *Server) Delta(from, to *zone.Zone, names []string) {
 	if to == nil {
 		if from != nil {

@@ -1,15 +1,14 @@
-// Package tsig signs and verifies DNS messages with shared keys (RFC 8945), octets in, octets out.
+// Package tsig signs and verifies wire-format DNS messages with shared keys (RFC 8945).
 //
-// [Verify] takes a query apart and says in a [Session] what is to be answered; every message of the answer goes through
-// [Session.Sign], also those of a transfer, which follow from each other. [Begin] is the other side: it signs a query of our
-// own, and [Session.Accept] checks what comes back.
+// A server calls [Verify] on a query and gets a [Session] with the result. It passes every response message through [Session.Sign],
+// which chains the MACs of a transfer. A client signs its query with [Begin] and checks responses with [Session.Accept].
 //
 // What is accepted:
 //
-//   - HMAC with SHA-256, SHA-384 or SHA-512 and the whole of it: a shortened MAC gets BADTRUNC even where it is right.
-//   - A message as old as its fudge says, but never older than [MaxFudge]. Within that window the same octets are
-//     accepted again: transfers and questions change nothing.
+//   - Full-length HMAC with SHA-256, SHA-384 or SHA-512. A truncated MAC gets BADTRUNC even if it is correct.
+//   - Messages no older than their fudge value, capped at [MaxFudge]. Replays within that window are accepted, because transfers
+//     and queries change nothing.
 //
-// Order of the checks: form, key, MAC, time, length of the MAC (RFC 8945 section 5.2), so that nothing is said about time to
-// one who has no key. MACs are compared in constant time. The package does no I/O and reads no clock.
+// Checks run in the order format, key, MAC, time, MAC length (RFC 8945 section 5.2), so a sender without the key never gets a time
+// error. MACs are compared in constant time. The package does no I/O and reads no clock.
 package tsig

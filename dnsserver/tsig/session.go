@@ -57,9 +57,8 @@ type Session struct {
 	follows bool
 }
 
-// Verify checks the signature of a query against the keys that count for it. It returns the query without its TSIG record, in
-// octets of its own, and the session in which to answer it; where its Code is not OK the query must only be answered with
-// NOTAUTH. Errors are [ErrUnsigned] and [ErrFormat].
+// Verify checks a query's signature against keys. It returns a copy of the query without its TSIG record, and the session for the
+// response. If the session's Code is not OK, the answer must be NOTAUTH. Errors are [ErrUnsigned] and [ErrFormat].
 func Verify(keys []Key, msg []byte, now time.Time) ([]byte, *Session, error) {
 	r, err := parse(msg)
 	if err != nil {
@@ -96,8 +95,8 @@ func (s *Session) Overhead() int {
 	return len(s.name) + fixed + len(s.algorithm) + 16 + s.key.algorithm.size() + 6
 }
 
-// Sign appends the TSIG record to the next message of the session. Where the query's key or MAC was bad, it only repeats that
-// (RFC 8945 section 5.3.2).
+// Sign appends the TSIG record to the session's next message. If the query's key or MAC was bad, the record carries the error and
+// no MAC (RFC 8945 section 5.3.2).
 func (s *Session) Sign(msg []byte, now time.Time) []byte {
 	r := record{
 		name: s.name, algorithm: s.algorithm, time: uint64(now.Unix()), fudge: uint16(MaxFudge / time.Second),
@@ -116,7 +115,7 @@ func (s *Session) Sign(msg []byte, now time.Time) []byte {
 	return r.append(msg)
 }
 
-// Accept checks the next message of the answer to a query of ours and returns it without its TSIG record, in octets of its own.
+// Accept verifies the next response to a query signed by [Begin] and returns a copy without its TSIG record.
 func (s *Session) Accept(msg []byte, now time.Time) ([]byte, error) {
 	r, err := parse(msg)
 	if err != nil {

@@ -2,7 +2,7 @@ package zone
 
 import "slices"
 
-// Outcome says what became of a question.
+// Outcome classifies the result of [Set.Answer].
 type Outcome uint8
 
 const (

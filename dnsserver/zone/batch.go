@@ -20,9 +20,8 @@ type place struct {
 	size uint8
 }
 
-// ParseAll parses messages as [Parse] does, each into the query of the same index, and looks the names of the questions
-// up. [Set.Answer] gives the same answers without; with it, the memory of several names is fetched at once while others
-// are parsed, instead of being waited for one after the other.
+// ParseAll parses each message, like [Parse], into the query at the same index and looks up its name. It is only an optimization
+// for [Set.Answer]: the memory fetches for several names overlap instead of stalling one after another.
 func (s *Set) ParseAll(messages [][]byte, queries []Query, verdicts []Verdict) {
 	for i, msg := range messages {
 		verdicts[i] = Parse(msg, &queries[i])

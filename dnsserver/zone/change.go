@@ -9,16 +9,14 @@ import (
 	"sort"
 )
 
-// Change is all records that one name has from now on; without records the name goes. The origin keeps its SOA and NS
-// beside them.
+// Change replaces all records of one name; with no records it removes the name. The origin always keeps its SOA and NS.
 type Change struct {
 	Name    string
 	Records []Record
 }
 
-// With returns the zone with other records under a new serial; the zone itself stays as it is. The cost is that of the
-// changes. Of several changes of one name the last holds. Besides what [Build] refuses, it refuses records of another name
-// than the change's.
+// With returns a copy of z with the changes and a new serial, at a cost proportional to the changes. If a name has several changes,
+// the last wins. It rejects everything that [Build] does, and records whose name differs from their change's.
 func (z *Zone) With(serial uint32, changes []Change) (*Zone, error) {
 	next := *z
 	c := changer{Zone: &next, old: z, encoder: encoder{ttl: z.ttl}, pending: make(map[string]node, len(changes))}
@@ -90,7 +88,7 @@ func (c *changer) check(change Change) (rel string, records []Record, err error)
 	return rel, slices.Clone(change.Records), nil
 }
 
-// set has a name have the records.
+// set replaces the records of a name.
 func (c *changer) set(rel string, records []Record) (err error) {
 	old := c.get(rel)
 	var children uint32

@@ -85,12 +85,12 @@ const MaxUDP = 1232
 // MaxMessage is the largest DNS message, in octets.
 const MaxMessage = 65535
 
-// Reply says what an answer may be made of.
+// Reply holds the size limit and EDNS options for an answer.
 type Reply struct {
-	// Max is the most octets of the answer. What does not fit is left out, from the end: optional records, then records
-	// (with TC), options, OPT, the question.
+	// Max is the answer's size limit in octets. To fit, parts are dropped in this order: optional records, records (setting TC),
+	// options, OPT, the question.
 	Max int
-	// Options are EDNS options in wire form for the answer's OPT record, which only answers one.
+	// Options are wire-format EDNS options for the answer's OPT record, which is sent only if the query had one.
 	Options []byte
 }
 
@@ -196,9 +196,9 @@ func CapTTL(msg []byte, seconds uint32) bool {
 	return true
 }
 
-// Key returns what a query asks, with the name in lower case and a last octet of what else the answer depends on: whether
-// there is an OPT record, its flags DO and CO, and CD (RFC 4035 section 3.2.2). It also returns the length of the question
-// section. The key is empty for what is no well-formed question.
+// Key returns a cache key for a query, and the length of its question section. The key is the question with its name in lower case,
+// plus one octet for the presence of OPT and the DO, CO and CD flags (RFC 4035 section 3.2.2). It is empty unless msg is a
+// well-formed question.
 func Key(msg []byte) (key string, question int) {
 	var q Query
 	if Parse(msg, &q) != Ask {

@@ -4,8 +4,8 @@ package zone
 
 import "unsafe"
 
-// prefetch has the processor fetch the cache line of an address without waiting for it. An ordinary read would wait: the
-// processor works on while a few hundred instructions behind it have not ended, which is less than memory takes.
+// prefetch starts loading the cache line at p without waiting. An ordinary read would stall: the processor runs only a few hundred
+// instructions ahead, too few to hide memory latency.
 //
 //go:noescape
 func prefetch(p unsafe.Pointer)

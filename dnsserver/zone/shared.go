@@ -5,12 +5,12 @@ import (
 	"net/netip"
 )
 
-// MaxShared is how many machines a name that many share has at most: the ready ones with the lowest ranks, which are the
-// same for everyone who answers and stay when others come and go.
+// MaxShared is the maximum number of machines behind a shared name. The ready machines with the lowest ranks are chosen, so all
+// servers pick the same ones and the choice is stable as other machines come and go.
 const MaxShared = 24
 
-// Rank orders the machines that share a name as if at random; those of equal rank are in order of name. All who answer must
-// agree on it: it never changes. It is FNV-1a with the finish of SplitMix64, for names that differ in their last digits only.
+// Rank orders the machines that share a name pseudo-randomly; ties are broken by name. All servers must agree on it, so it must
+// never change. It is FNV-1a with the SplitMix64 finalizer, which spreads names that differ only in their last digits.
 func Rank(machine string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(machine) {
@@ -21,9 +21,9 @@ func Rank(machine string) uint64 {
 	return h ^ h>>31
 }
 
-// Shared makes the records of a name, without final dot, that machines share, given the addresses of each in order of rank:
-// of the first [MaxShared] as many of each family as fit the smallest answer that every resolver takes, 512 octets
-// (RFC 1035 section 4.2.1), beside the question and an OPT record with a cookie.
+// Shared returns the address records of a shared name (without final dot), given each machine's addresses in rank order. From the
+// first [MaxShared] machines it takes as many addresses per family as fit in 512 octets, which every resolver accepts (RFC 1035
+// section 4.2.1), together with the question and an OPT record with a cookie.
 func Shared(name string, machines iter.Seq[[]netip.Addr]) []Record {
 	const cookie, address, address6 = 28, fixed + 4, fixed + 16
 	room := MinUDP - headerSize - (len(name) + 2 + questionTail) - optSize - cookie

@@ -35,7 +35,7 @@ type Config struct {
 	// Partial says that the zone holds only some of its names, and only addresses and pointers of these: a question about
 	// anything else is Foreign instead of NXDOMAIN. The apex belongs to the others.
 	Partial bool
-	// Mode says who signs. The zero value is nobody.
+	// Mode selects how the zone is signed. The zero value is Unsigned.
 	Mode Signing
 }
 

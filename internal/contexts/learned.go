@@ -10,8 +10,8 @@ import (
 // learnedFile lies beside the context file, which is the user's alone.
 const learnedFile = "learned.json"
 
-// Learned is what the servers of a context have said of their cluster: the command line finds and knows it again when the servers that
-// the context names are gone, or have certificates of a newer authority.
+// Learned is the cluster information reported by a context's servers. It lets the CLI find and authenticate the cluster after the
+// context's own servers are gone or have certificates from a newer authority.
 type Learned struct {
 	// Servers are HOST:PORT of the API of all members.
 	Servers []string `json:"servers"`

@@ -172,8 +172,8 @@ func (g *group) cut(r Rule, ports Ports, drops []Rule) {
 	}
 }
 
-// cuts are what rules drop. Of pools that are dropped the whole home is cut out, so that no machine to come is let in before the
-// group knows of it.
+// cuts holds the sources that rules drop. A dropped pool's whole home range is excluded, so that a new machine is not admitted
+// before the group is updated.
 type cuts struct {
 	ranges, homes []netip.Prefix
 	pools         map[string]bool
@@ -213,7 +213,7 @@ func (c cuts) spare(p Peer, addresses []netip.Addr) bool {
 		!(p.Network.IsValid() && len(without(p.Network, c.ranges)) == 0)
 }
 
-// back lets in again whom the cluster knows of a range that lost the homes of dropped pools, and returns what is lost.
+// back re-admits the cluster's known sources in a range from which dropped pools' home ranges were cut. It returns those lost.
 func (g *group) back(r Rule, ports Ports, from netip.Prefix, c cuts, all bool) (lost []string) {
 	within := func(a netip.Addr) bool {
 		return from.Contains(a) && slices.ContainsFunc(c.homes, func(h netip.Prefix) bool { return h.Contains(a) })

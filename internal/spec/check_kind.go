@@ -11,7 +11,7 @@ import (
 
 // kindRules say what a kind of provider has to offer. What it has not is refused before anybody asks it.
 type kindRules struct {
-	// images are the selectors of images that it knows.
+	// images lists the supported image selectors.
 	images []string
 	// types, disks and spot: machine types, disks beside the root disk's size, capacity that is taken back.
 	types, disks, spot bool
@@ -26,7 +26,7 @@ type kindRules struct {
 type networkRule int
 
 const (
-	// cloudNetwork exists at the provider, which assigns the addresses and knows the range.
+	// cloudNetwork exists at the provider, which defines the range and assigns the addresses.
 	cloudNetwork networkRule = iota
 	// eitherNetwork exists at the provider; Provisionr may assign the addresses.
 	eitherNetwork

@@ -27,7 +27,7 @@ var (
 // budget is what one rendering may still use up.
 type budget struct {
 	steps, work int
-	// secret answers values; told says that one was given, so that errors may have something to hide.
+	// secret looks up a secret's value. told is set once one was returned, after which errors must be redacted.
 	secret func(name string) (string, error)
 	told   bool
 }

@@ -54,7 +54,7 @@ type secretError struct{ err error }
 func (e *secretError) Error() string   { return errSecret.Error() + ": " + e.err.Error() }
 func (e *secretError) Unwrap() []error { return []error{errSecret, e.err} }
 
-// discreet takes the details off an error that came after a value was told: they may repeat it, in whatever shape.
+// discreet strips the details from an error raised after a secret was read, since they may contain it in some form.
 func (b *budget) discreet(err *Error) *Error {
 	if !b.told || errors.Is(err.cause, errSecret) {
 		return err

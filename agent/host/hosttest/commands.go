@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// Commands answers commands from a script and records them. The zero value knows no command.
+// Commands answers commands from a script and records them. The zero value has an empty script.
 type Commands struct {
 	mu    sync.Mutex
 	rules []rule

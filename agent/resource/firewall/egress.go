@@ -49,7 +49,7 @@ const outputTail = `		counter name "out-refused" reject with icmpx type admin-pr
 	}
 `
 
-// exits are ways out that the machine itself knows, beside those of its desired state.
+// exits are outbound destinations found on the machine itself, in addition to those in its desired state.
 type exits struct {
 	// upstreams are the name servers that it had before ours.
 	upstreams []string

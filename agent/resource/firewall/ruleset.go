@@ -129,7 +129,7 @@ func missing(a, b []netip.Addr) []netip.Addr {
 	return list
 }
 
-// render makes the table of a state. What the machine itself knows of its ways out is in e.
+// render builds the table for a desired state and the locally found outbound destinations e.
 func render(s *desired.State, e exits) (*ruleset, error) {
 	w := &writer{state: s, result: &ruleset{}}
 	if err := w.input(); err != nil {

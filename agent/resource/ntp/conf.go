@@ -21,8 +21,7 @@ func sources(servers, pools []string) []byte {
 	return []byte(b.String())
 }
 
-// timesyncdConf is for timesyncd.conf(5), which knows no difference between servers and pools. The distribution's own are
-// taken away.
+// timesyncdConf renders timesyncd.conf(5), which treats servers and pools alike. It clears the distribution's defaults.
 func timesyncdConf(servers, pools []string) []byte {
 	all := strings.Join(append(append([]string(nil), servers...), pools...), " ")
 	return []byte("# Managed by provisionr-agent.\n[Time]\nNTP=\nNTP=" + all + "\nFallbackNTP=\nPollIntervalMaxSec=64\n")

@@ -98,8 +98,8 @@ func (a *apt) sync() error {
 	return nil
 }
 
-// repair ends what an interrupted transaction left undone. After a power cut it also looks at what was unpacked, and all
-// that was added without being synced is installed again: nobody knows what its scripts wrote.
+// repair completes an interrupted transaction. After a power cut it also checks the unpacked packages, and reinstalls those added
+// without syncing, because the files that their scripts wrote cannot be identified.
 func (a *apt) repair(ctx context.Context) error {
 	j, err := a.readJournal()
 	if err != nil {

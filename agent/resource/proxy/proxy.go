@@ -100,8 +100,7 @@ func quoted(vars []string) string {
 	return strings.Join(parts, " ")
 }
 
-// aptConf sends all but what is to be reached directly through the proxy. Apt knows hosts there, no ranges or domains
-// (apt-transport-http(1)).
+// aptConf proxies all hosts except those in none. Apt can exempt only hosts, not ranges or domains (apt-transport-http(1)).
 func aptConf(url string, none []string) string {
 	var b strings.Builder
 	b.WriteString("// Managed by provisionr-agent.\nAcquire::http::Proxy " + strconv.Quote(url) + ";\n")

@@ -15,7 +15,7 @@ type mode int
 const (
 	// plain: the C library reads servers from resolv.conf.
 	plain mode = iota
-	// resolved: programs ask systemd-resolved, which knows routes.
+	// resolved: programs query systemd-resolved, which supports routing by domain.
 	resolved
 	// resolvedAround: systemd-resolved runs, but programs ask its upstreams.
 	resolvedAround

@@ -46,8 +46,8 @@ type before struct {
 	GID   int    `json:"gid"`
 }
 
-// origins knows them for all accounts. As a resource it takes keys that we wrote from accounts that are no longer listed, at once;
-// keys of others stay.
+// origins tracks the origin record of every account. As a resource, it immediately removes the keys that the agent wrote from
+// accounts that are no longer listed. Other keys stay.
 type origins struct {
 	notes    notes[origin]
 	accounts *accounts.Reader

@@ -82,8 +82,8 @@ var (
 	sudoPattern = strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`)
 )
 
-// understood refuses commands that the machine's sudo would take for others, and so allow nothing. Regular expressions came with 1.9.10.
-// Sudo-rs, whose versions begin with 0, knows no pattern and no escape of one in an argument.
+// understood rejects commands that the machine's sudo would misread and so never allow. Regular expressions need sudo 1.9.10.
+// Sudo-rs, whose versions begin with 0, supports neither patterns nor their escapes in arguments.
 func (a *account) understood(ctx context.Context) error {
 	var wild, special string
 	for _, c := range a.want.Sudo {
@@ -119,7 +119,7 @@ func (a *account) understood(ctx context.Context) error {
 	return nil
 }
 
-// writeSudoers has visudo check the file before it is in place. Of the name - for its input only one sudo knows.
+// writeSudoers checks the file with visudo before installing it. Only one sudo implementation accepts "-" for standard input.
 func (a *account) writeSudoers(ctx context.Context) error {
 	if a.sudoers.Absent {
 		return conffile.Apply(a.host, &a.sudoers)

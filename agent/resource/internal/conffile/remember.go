@@ -41,7 +41,7 @@ func Remembered(h *host.Host, note string) ([]converge.SavedFile, error) {
 	}
 	saved := []converge.SavedFile{}
 	if err != nil || json.Unmarshal(b, &saved) != nil || saved == nil {
-		return []converge.SavedFile{}, err // one that is torn knows nothing
+		return []converge.SavedFile{}, err // a partly written record counts as empty
 	}
 	return saved, nil
 }

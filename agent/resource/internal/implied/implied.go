@@ -1,5 +1,4 @@
-// Package implied knows which packages of the operating system other parts of a desired state need, so that a manifest does
-// not have to list them.
+// Package implied derives the operating system packages that a desired state needs, so that a manifest need not list them.
 //
 // It is a pure function of the desired state. What a pool says of a package itself has precedence over what is implied.
 package implied

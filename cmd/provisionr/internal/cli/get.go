@@ -17,7 +17,7 @@ import (
 // fetch asks for the objects of a kind; pool and gone select machines, slots and events.
 type fetch func(ctx context.Context, c *client, pool string, gone bool) ([]proto.Message, error)
 
-// resource is a kind that `get` knows.
+// resource is a kind that `get` supports.
 type resource struct {
 	name    string
 	aliases []string

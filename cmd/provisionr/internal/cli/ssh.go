@@ -194,7 +194,7 @@ func runAttached(ctx context.Context, s Streams, program string, args []string) 
 	if err := cmd.Start(); err != nil {
 		return errs.New(errs.NotFound, "cannot run %s: %w", program, err).WithHint("install it, for example with `apt install openssh-client`")
 	}
-	// ssh gets Ctrl-C from the terminal itself and knows better what to do with it.
+	// ssh receives Ctrl-C directly from the terminal and handles it itself.
 	err := cmd.Wait()
 	var ended *exec.ExitError
 	if errors.As(err, &ended) {

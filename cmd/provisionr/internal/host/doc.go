@@ -1,2 +1,2 @@
-// Package host is the commands that run on a server's host: `server` and `dev`.
+// Package host implements the commands that run on a server's host: `server` and `dev`.
 package host

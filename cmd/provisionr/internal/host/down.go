@@ -102,7 +102,7 @@ func down(ctx context.Context, data string, s cli.Streams) error {
 	if err != nil {
 		return errs.New(errs.Internal, "cannot look for servers: %w", err)
 	}
-	// The parent first, for it starts its servers anew.
+	// Stop the parent first, or it would restart its servers.
 	for _, file := range append([]string{filepath.Join(data, pidFile)}, pidFiles...) {
 		if err := stop(ctx, file, data); err != nil {
 			return err

@@ -50,7 +50,7 @@ func giveBack(ctx context.Context) {
 	}
 }
 
-// residue knows how much had been allocated at the last look, and when memory was given back.
+// residue tracks the allocation total at the last check and at the last release of memory.
 type residue struct {
 	looked, given uint64
 	at            time.Time

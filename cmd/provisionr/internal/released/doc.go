@@ -1,4 +1,4 @@
-// Package released holds what releases offered, and fails its tests when something of it is taken away.
+// Package released records the public interface of each release. Its tests fail if any part of one is removed.
 //
 // Each release has a folder in testdata:
 //
@@ -8,10 +8,10 @@
 //	cluster.txtar    the disks of a server and of a machine's agent after what testdata/history has, and what the command line
 //	                 printed then
 //
-// A release is recorded in its own tree, and never changed afterwards, by
+// Record a release once, from its own source tree, and never edit the result:
 //
 //	go test ./cmd/provisionr/internal/released -record NAME
 //
-// What is new is guarded from then on. The folders are opened years later, too: only the cluster's authority, which is good for
-// ten years, must not have ended.
+// From then on the tests cover that release's additions. A recording stays usable until its cluster's certificate authority
+// expires, after ten years.
 package released
