@@ -11,9 +11,9 @@ import (
 // admitRetry is how long to wait after a member could not be added to Raft.
 const admitRetry = time.Second
 
-// admission brings the Raft configuration up to the members' records, on the leader. It looks at what is, not at who has
-// just joined: whatever crashed between a member's join and its vote, the next leader adds it. A member that moved gets its
-// new address the same way.
+// admission brings the Raft configuration up to the members' records, on the leader. It acts on the current state, not on join events:
+// after a crash between a member's join and its vote, the next leader adds the member. A member that moved gets its new address the
+// same way.
 //
 // It never removes: the API's RemoveMember takes the record first and then the vote, and a record that is missing for
 // another reason must not cost one.

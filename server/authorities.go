@@ -32,8 +32,8 @@ func (s *Server) keepAuthorities(ctx context.Context) error {
 	}
 }
 
-// changeAuthorities does what is due and returns when to look again. An authority is not retired while a server is away: it may know no
-// other, and would be locked out.
+// changeAuthorities commits the authority changes that are due and returns the time until the next check. No authority is retired while
+// a server is unreachable: that server may trust no other and would be locked out.
 func (s *Server) changeAuthorities(ctx context.Context) (wait time.Duration, err error) {
 	commands, retires, next, err := s.ca.Due()
 	if err != nil {

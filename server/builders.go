@@ -23,7 +23,7 @@ import (
 type builder struct {
 	// build makes the provider of an object. It calls nobody's API.
 	build func(*Server, *provisionrv1.Provider) (provider.Provider, error)
-	// bound says that it runs on its owner alone; then capabilities tell the other members what they must know of it.
+	// bound means that the provider runs only on its owner; capabilities then describes it to the other members.
 	bound        bool
 	capabilities func(*provisionrv1.Provider) provider.Capabilities
 	// host says that building changes the host, and that machines see the owner as the gateway of their network.

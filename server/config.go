@@ -71,7 +71,7 @@ type Config struct {
 	CacheDir string
 	// Local switches the local provider on; nil leaves it off.
 	Local *Local
-	// Notify are the targets that are told of rollouts that need a person, while this member leads; see notify.Parse.
+	// Notify lists the targets to notify of rollouts that need a person, while this member leads; see notify.Parse.
 	Notify []string
 	// NonVoting makes this member replicate the log and serve clients without voting or leading.
 	NonVoting bool

@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// ContextOf says how to call the API as the member of a data directory, which may run. It takes somebody who may read its key.
+// ContextOf returns a client context for calling the API as the member that owns a data directory. The member may be running. The
+// caller needs read access to its key.
 func ContextOf(dir string) (contexts.Context, error) {
 	none := contexts.Context{}
 	dir, err := filepath.Abs(filepath.Join(dir, "identity"))

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// keySettle is how long what is wrong with the data key must last before a member acts. A join and a removal are a few
-	// commands in a row; what is between them is no fault.
+	// keySettle is how long a data key fault must persist before a member acts. Joins and removals take several commands, and their
+	// intermediate states are not faults.
 	keySettle = 2 * time.Second
 	// maxKeyPause bounds the pause between two attempts, which doubles from keySettle.
 	maxKeyPause = 5 * time.Minute
@@ -25,9 +25,9 @@ const (
 	keyTimeout = time.Minute
 )
 
-// dataKey sees to it that each member of the Raft configuration has the data key wrapped for it, and nobody else. A restore
-// leaves a server without it that joined after the snapshot, and brings a key back that removed servers know; an exchange of
-// the key may have been cut off. It looks at what is, not at what has happened.
+// dataKey ensures that the data key is wrapped for exactly the members of the Raft configuration. A restore leaves servers that joined
+// after the snapshot without the key and brings back a key that removed servers hold; a rotation may also have been interrupted. It
+// acts on the current state, not on events.
 //
 // One member acts: of those that have the key the leader or, where it has none itself, the first by name; the others wait
 // longer, in case it cannot. Two that act at once do no harm: the second change of the same key is refused.
@@ -44,7 +44,7 @@ type dataKey struct {
 	row    *raftlogv1.SealedKey
 	due    time.Time
 	pause  time.Duration
-	// told is what was logged last, reported that there is an event of it; a fault has one.
+	// told is the last message logged; reported is set once the fault's single event has been recorded.
 	told     string
 	reported bool
 }
@@ -63,11 +63,11 @@ type keyHolder interface {
 	Evict(member string) ([]*raftlogv1.Command, error)
 }
 
-// keyFaults is what is wrong with who has the data key.
+// keyFaults describes faults in the distribution of the data key.
 type keyFaults struct {
-	// lacking are members without it, strangers have it and are none, able are members that have it. All are sorted.
+	// lacking are members without the key, strangers are non-members with it, able are members with it. All are sorted.
 	lacking, strangers, able []string
-	// unfinished says that an exchange of the key was cut off: the former one still opens what was not sealed anew.
+	// unfinished means that a rotation was interrupted: the old key still opens data that has not been resealed.
 	unfinished bool
 }
 
@@ -171,7 +171,7 @@ func (k *dataKey) step(ctx context.Context) time.Duration {
 	return k.pause
 }
 
-// wait tells that this member waits for another or, as the leader, that there is none to wait for.
+// wait reports that this member waits for another or, as the leader, that there is none to wait for.
 func (k *dataKey) wait(ctx context.Context, f keyFaults) {
 	switch {
 	case len(f.able) == 0 && k.raft.Leader() == k.self:
@@ -223,7 +223,7 @@ func (k *dataKey) do(ctx context.Context, cmd *raftlogv1.Command) error {
 	return err
 }
 
-// warn logs what is wrong when that changes, and records an event of it, if it is to, once until nothing is wrong.
+// warn logs the message when it changes. If event is set, it also records an event, once until the fault clears.
 func (k *dataKey) warn(ctx context.Context, message string, event bool) {
 	if message != k.told {
 		k.told = message

@@ -35,7 +35,7 @@ type resolution struct {
 	transfers *transfer.Server
 	known     sources
 	cookies   atomic.Pointer[[2][16]byte]
-	// set is what is answered from.
+	// set holds the zones being served.
 	set atomic.Pointer[zone.Set]
 
 	mu sync.Mutex
@@ -104,7 +104,7 @@ func (r *resolution) leave(l *dnsserver.Server) {
 	r.listeners = slices.DeleteFunc(r.listeners, func(have *dnsserver.Server) bool { return have == l })
 }
 
-// Set answers from the zones, and then tells the secondaries, unless these may know better.
+// Set starts serving the zones, then notifies the secondaries unless they may have newer data.
 func (r *resolution) Set(zones []*zone.Zone) error {
 	set, err := zone.NewSet(zones)
 	if err != nil {
@@ -145,7 +145,7 @@ func (r *resolution) late(run func(context.Context) error) func(context.Context)
 	}
 }
 
-// notifyLate tells the secondaries of what was answered before the state had caught up.
+// notifyLate notifies the secondaries of zone versions served before the state caught up.
 func (r *resolution) notifyLate(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

@@ -1,6 +1,6 @@
-// Package server is one member of the cluster: the composition root that knows all the parts and nothing of what they do.
+// Package server runs one cluster member. It is the composition root: it connects the components and leaves their logic to them.
 //
-// A member's data directory holds identity/ (key, certificate, sealing key, who it is), raft/ (log and snapshots) and what
-// the providers keep on this host. [New] prepares a member that begins a cluster, joins one, or was in one before;
-// [Server.Run] serves until its context ends.
+// A member's data directory holds identity/ (key, certificate, sealing key, member identity), raft/ (log and snapshots) and the
+// providers' local data. [New] prepares a member that creates a cluster, joins one, or restarts in one; [Server.Run] serves until its
+// context ends.
 package server

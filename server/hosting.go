@@ -50,7 +50,7 @@ func (s *Server) hostNetwork(ctx context.Context, group *errgroup.Group) (gatewa
 			return nil, err
 		}
 	}
-	// What the state has already is there before anything asks for it.
+	// Create the providers already in the state before anything requests them.
 	keep.sync(ctx, s.store.Read())
 	group.Go(func() error { return keep.run(ctx) })
 	return gateways, nil
@@ -103,7 +103,7 @@ func (s *Server) repositoryHost(host string) bool {
 	return false
 }
 
-// seed says what the user-data of machines in a network needs.
+// seed returns the inputs for the user-data of machines in a network.
 func (s *Server) seed(snapshot *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error) {
 	if owner := s.gatewayOwner(snapshot, network); owner != "" && snapshot.Member(owner).GetNetworkHosts()[network.GetMetadata().GetName()] == "" {
 		return nil, errs.New(errs.Unavailable, "member %s has not said yet by which address machines of network %s reach it", owner, network.GetMetadata().GetName())
@@ -134,7 +134,7 @@ func (c consoles) Console(ctx context.Context, m *provisionrv1.Machine) (string,
 	return p.Console(ctx, m.GetMetadata().GetName(), m.GetStatus().GetProviderId())
 }
 
-// sameMember compares what a member says of itself.
+// sameMember compares member records, ignoring metadata.
 func sameMember(a, b *provisionrv1.Member) bool {
 	a, b = proto.CloneOf(a), proto.CloneOf(b)
 	a.Metadata, b.Metadata = nil, nil

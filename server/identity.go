@@ -70,7 +70,7 @@ func (i *identity) file() string { return filepath.Join(i.dir, "member.json") }
 // mark is the file that says that a cluster is about to begin here.
 func (i *identity) mark() string { return filepath.Join(i.dir, "beginning") }
 
-// begin marks what follows as worthless until settle.
+// begin marks the data written from now on as incomplete, until settle is called.
 func (i *identity) begin() error { return pki.WriteFile(i.mark(), nil) }
 
 func (i *identity) beginning() bool {

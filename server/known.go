@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// knownFile of DATA/identity holds the servers that this member knows and the keys that are revoked, in the form of a snapshot.
-// After a start there is no other state before there is a leader, and to find one the members must know each other.
+// knownFile, in DATA/identity, stores the known servers and revoked keys in snapshot format. After a start no other state is available
+// until there is a leader, and members must recognize each other to elect one.
 const knownFile = "servers"
 
 // recall returns what remember wrote, or nil where there is nothing that can be read.
@@ -59,7 +59,7 @@ func (i *identity) remember(s *state.Snapshot) error {
 	return pki.WriteFile(path, data.Bytes())
 }
 
-// known is the newest state that says who the servers are; nil before this member has ever heard of any.
+// known returns the newest state that lists the servers, or nil if this member has never had one.
 func (s *Server) known() *state.Snapshot {
 	if s.current.Load() {
 		return s.store.Read()
@@ -67,8 +67,8 @@ func (s *Server) known() *state.Snapshot {
 	return s.remembered
 }
 
-// late lets servers in whose certificates are not good at this time: those that are known by name and key or, as long as this
-// member knows nobody, all that the cluster certified.
+// late reports whether to accept a server whose certificate is outside its validity period. Its name and key must match a known member;
+// until this member has a server list, any server certified by the cluster is accepted.
 func (s *Server) late(id pki.ID, cert *x509.Certificate) bool {
 	known := s.known()
 	if known == nil {
@@ -84,7 +84,7 @@ func (s *Server) removed(cert *x509.Certificate) bool {
 	return known != nil && known.Revocation(state.RevokedKey(pki.CertFingerprint(cert))) != nil
 }
 
-// admits refuses calls of who is no member. A certificate that is not revoked may be that of a member that this one has not heard of.
+// admits refuses calls from non-members. A certificate that is not revoked may be that of a member that this one has not heard of.
 func (s *Server) admits(cert *x509.Certificate) error {
 	id, err := pki.FromCert(cert)
 	if err != nil {
@@ -100,7 +100,7 @@ func (s *Server) admits(cert *x509.Certificate) error {
 	return nil
 }
 
-// keepKnown remembers who the servers are, and ends the connections of those that are removed, from when the state has caught up.
+// keepKnown waits for the state to catch up, then keeps the server list on disk current and disconnects removed servers.
 func (s *Server) keepKnown(ctx context.Context) error {
 	select {
 	case <-ctx.Done():

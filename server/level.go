@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// leveller raises the cluster's feature level, on the leader, as soon as every member understands more: whoever upgrades
-// member after member has the new commands with the last one, and nothing else to do.
+// leveller raises the cluster's feature level, on the leader, as soon as every member supports a higher one, so a rolling upgrade
+// enables new commands automatically after the last member.
 type leveller struct {
 	store  *state.Store
 	raft   levelRaft

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/consensus"
 )
 
-// membership is the Raft node, with what else the member knows of itself.
+// membership extends the Raft node with this member's local status.
 type membership struct {
 	*consensus.Node
 	server *Server
@@ -23,7 +23,7 @@ func (m membership) Status() *provisionrv1.MemberStatus {
 	return status
 }
 
-// Members is what this member knows of all.
+// Members returns this member's view of all members.
 func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error) {
 	all, err := m.Node.Members(ctx)
 	for _, status := range all {

@@ -71,8 +71,7 @@ func (o *Offline) Close() error {
 	return err
 }
 
-// Holds says how far the member's data goes: the number of its last change, which is higher on a member that knows more, and when
-// that was made.
+// Holds returns the index and time of the member's last change. A higher index means more complete data.
 func (o *Offline) Holds() (index uint64, written time.Time) {
 	return o.disk.State().Read().Version().GetIndex(), o.disk.Written()
 }
@@ -113,7 +112,7 @@ func (o *Offline) Running(ctx context.Context) ([]string, error) {
 	var running []string
 	for _, name := range o.Others() {
 		group.Go(func() {
-			// Who shows its certificate runs, also where it lets this member in no more.
+			// A server that presents its certificate is running, even if it no longer admits this member.
 			conn, err := conns.DialRaft(ctx, name, members.Member(name).GetRaftAddress())
 			if err != nil {
 				return
@@ -129,7 +128,7 @@ func (o *Offline) Running(ctx context.Context) ([]string, error) {
 	return running, nil
 }
 
-// GoAlone has the member go on as the only one of its cluster, with what it holds. The others are removed.
+// GoAlone makes this member the cluster's only one, using its local state. The others are removed.
 func (o *Offline) GoAlone() error {
 	return o.found(o.disk.State(), fmt.Sprintf("server %s goes on alone; removed: %s", o.Name, strings.Join(o.Others(), ", ")))
 }
@@ -200,7 +199,7 @@ func checkCanDecrypt(id *identity, saved *state.Snapshot) error {
 		WithHint("give the folder identity from the data directory, or a backup, of one of: %s", strings.Join(able, ", "))
 }
 
-// identityFiles are what makes a member itself.
+// identityFiles are the files that make up a member's identity.
 var identityFiles = []string{"key.pem", "cert.pem", "roots.pem", "sealing.key", "member.json"}
 
 // copyIdentity makes a data directory that of the member whose identity is given; it must not hold a cluster. Undo removes what is

@@ -30,7 +30,7 @@ type keeper struct {
 	registry *provider.Registry
 	// build makes the provider of an object.
 	build func(*provisionrv1.Provider) (provider.Provider, error)
-	// say has the cluster told that a provider cannot be made. It is best effort.
+	// say reports to the cluster that a provider cannot be made. It is best effort.
 	say func(ctx context.Context, p *provisionrv1.Provider, err error)
 	log *slog.Logger
 
@@ -40,7 +40,7 @@ type keeper struct {
 // kept is a provider that runs here.
 type kept struct {
 	spec *provisionrv1.ProviderSpec
-	// stop ends what the provider runs beside its calls, and waits for it.
+	// stop ends the provider's background work and waits for it.
 	stop func()
 	// err says why it could not be made.
 	err error
@@ -69,7 +69,7 @@ func (k *keeper) run(ctx context.Context) error {
 	}
 }
 
-// sync makes what is missing or has changed and removes what is not to run here. It reports whether all could be made.
+// sync builds missing or changed providers and removes those that should not run here. It reports whether all builds succeeded.
 func (k *keeper) sync(ctx context.Context, s *state.Snapshot) (complete bool) {
 	if k.kept == nil {
 		k.kept = map[string]*kept{}
@@ -125,7 +125,7 @@ func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider, b builde
 	k.log.Info("provider runs", "provider", name, "kind", spec.ProviderKind(p))
 }
 
-// start runs what a provider does beside its calls.
+// start starts a provider's background work.
 func (k *keeper) start(ctx context.Context, name string, p provider.Provider) (stop func()) {
 	r, ok := p.(runner)
 	if !ok {

@@ -65,7 +65,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 		if err := s.keepRecord(ctx); err != nil || ctx.Err() != nil {
 			return err
 		}
-		// Whoever connects now is to find a certificate that is good, also after the member was off for long.
+		// Renew first, so that clients get a valid certificate even after a long downtime.
 		renewer.Renew(ctx)
 		s.config.Ready()
 		return s.startLoop(ctx, group)
@@ -210,7 +210,7 @@ func (s *Server) notifyAll(ctx context.Context, subject, text string) error {
 	return errors.Join(failed...)
 }
 
-// startNotices tells people of rollouts that need one of them, while this member leads.
+// startNotices sends notifications about rollouts that need an operator, while this member leads.
 func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	for _, target := range s.targets {
 		notifier := notify.New(notify.Config{

@@ -87,7 +87,7 @@ func Run(ctx context.Context, c Config) error {
 	return s.run(ctx)
 }
 
-// open takes the data directory and finds out who the member is. Release gives it back.
+// open locks the data directory and loads the member's identity. release unlocks it.
 func open(c Config) (s *Server, release func(), err error) {
 	if err := c.check(); err != nil {
 		return nil, nil, err
@@ -143,7 +143,7 @@ func open(c Config) (s *Server, release func(), err error) {
 	}, nil
 }
 
-// run runs the member until ctx ends; what its parts say then, in whatever order they do, is no error.
+// run runs the member until ctx ends. Errors that its parts return after that are ignored.
 func (s *Server) run(ctx context.Context) error {
 	if err := s.runParts(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errRemoved) {
 		return err
@@ -154,7 +154,7 @@ func (s *Server) run(ctx context.Context) error {
 // runParts starts the parts, each after what it needs, and ends with the first that fails.
 func (s *Server) runParts(asked context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(asked))
-	// Until there is a node that may lead, whoever asks the member to stop stops it at once.
+	// Until there is a node that may lead, a stop request takes effect immediately.
 	early := context.AfterFunc(asked, cancel)
 	group, ctx := errgroup.WithContext(ctx)
 	defer s.close(cancel, group)
@@ -312,7 +312,7 @@ func lock(dir string) (unlock func(), err error) {
 		return nil, errs.New(errs.Conflict, "cannot start: another process runs on %s", dir).
 			WithHint("stop it, or give another --data")
 	}
-	// Who looks for the process finds it here. On a full disk it does not; that the log says, with a remedy.
+	// Record the pid for finding the process. This fails on a full disk, which the log reports with a remedy.
 	if f.Truncate(0) == nil {
 		_, _ = fmt.Fprintln(f, os.Getpid())
 	}

@@ -33,7 +33,7 @@ func knownOf(s *state.Snapshot) *knownSources {
 	}
 	for z := range s.Zones() {
 		for _, secondary := range z.GetSpec().GetTransfer().GetSecondaries() {
-			// IP or IP:PORT: the port is where it is told of changes, not where it asks from.
+			// IP or IP:PORT. The port is where the secondary receives notifications, not the source port of its queries.
 			if addr, err := netip.ParseAddr(secondary.GetAddress()); err == nil {
 				known.secondaries[addr.Unmap()] = true
 			} else if at, err := netip.ParseAddrPort(secondary.GetAddress()); err == nil {

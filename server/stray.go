@@ -29,7 +29,7 @@ const (
 	strayTimeout = 3 * time.Second
 )
 
-// errRemoved ends a member that the others have removed. It is no failure: whoever starts it again would only end it again.
+// errRemoved ends a member that the others have removed. It is not a failure, since a restart would only stop again.
 var errRemoved = errors.New("this server was removed from the cluster")
 
 // removedMark is the file of DATA/identity that keeps a removed server from starting again.
@@ -51,8 +51,8 @@ func Removed(dataDir string) bool {
 	return err == nil
 }
 
-// followMembership ends this member when it was removed, so that it does not go on answering names and calls with what was true
-// then. One that hears of no leader asks the others: the leader may be looking for it at the address that it had, or not at all.
+// followMembership stops this member once it is removed, so that it does not serve stale DNS and API answers. A member without a leader
+// asks the others: the leader may be contacting its old address, or not contacting it at all.
 func (s *Server) followMembership(ctx context.Context) error {
 	tick := time.NewTicker(strayCheck)
 	defer tick.Stop()
@@ -76,8 +76,8 @@ func (s *Server) followMembership(ctx context.Context) error {
 	}
 }
 
-// askOthers tells all members that this one knows where it is, and reports whether it was removed: some say so, and none takes it for
-// a member.
+// askOthers announces this member's address to all known members. It reports whether this member was removed: at least one denies it
+// and none accepts it.
 func (s *Server) askOthers(ctx context.Context) (removed bool) {
 	known := s.known()
 	if known == nil {
@@ -106,7 +106,8 @@ func (s *Server) askOthers(ctx context.Context) (removed bool) {
 	return removed && !member
 }
 
-// announce asks a member whether it knows this one. If it leads, it is told the record of this one where that is not nil.
+// announce checks that another member accepts this one. If that member leads and self is not nil, it also proposes self as this
+// member's record.
 func (s *Server) announce(ctx context.Context, to string, self *provisionrv1.Member) error {
 	conn, err := s.conns.Conn(ctx, to)
 	if err != nil {

@@ -57,7 +57,7 @@ type Snapshots interface {
 type Raft interface {
 	// Leader returns the leader's name, or "".
 	Leader() string
-	// Members returns what this server knows of every member now.
+	// Members returns this server's current view of every member.
 	Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error)
 	// RemoveMember takes a member out of the Raft configuration; one that is not in it is no error.
 	RemoveMember(ctx context.Context, name string) error
@@ -75,7 +75,7 @@ type Archive interface {
 // Agents reaches machines through their sessions, with whichever server these are.
 type Agents interface {
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
-	// Verify returns when the machine has proven its assumptions anew and the proofs are committed.
+	// Verify returns when the machine has proven its assumptions again and the proofs are committed.
 	Verify(ctx context.Context, machineID string) error
 	// Ask returns the agent's answer. What the agent says that it cannot do is an error of kind Conflict; one of kind Canceled
 	// says that the session ended before the answer, as it may when the agent does what it was asked.

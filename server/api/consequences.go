@@ -18,7 +18,7 @@ const maxLines = 100
 // action is what begins an action of our templates. Other programs have such too, so it is no fault.
 var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
-// consequences says what a change of a pool means for its machines. The state that it leads to knows which of them go.
+// consequences describes how a pool change affects its machines. The future state determines which are removed.
 func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change) {
 	name := after.GetMetadata().GetName()
 	size, then := after.GetSpec().GetSize(), future.Pool(after.GetMetadata().GetName())

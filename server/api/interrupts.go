@@ -66,7 +66,7 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 // estimate gathers what machines say that a change interrupts.
 type estimate struct {
 	pool *provisionrv1.Pool
-	// order are the interruptions as they were first told, machines those that have each.
+	// order lists the interruptions in the order first reported; machines maps each to the affected machines.
 	order    []string
 	machines map[string][]string
 	// asked is how many answered, others how many were not asked, unknown who could not, the first one for why.

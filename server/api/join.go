@@ -137,8 +137,8 @@ func hostsOf(m *provisionrv1.Member) []string {
 	return hosts
 }
 
-// JoinCluster asks a member at address (host:port of its API) to admit this server, which it knows by the token's pin.
-// The member's metadata name, addresses and sealing key must be set.
+// JoinCluster asks a member at address (host:port of its API) to admit this server. The token's pin authenticates the cluster. The
+// member's metadata name, addresses and sealing key must be set.
 func JoinCluster(ctx context.Context, address string, token ca.ServerToken, csr []byte, member *provisionrv1.Member) (*memberv1.JoinResponse, error) {
 	config, err := pki.ClientTLS(pki.ClientConfig{Pins: []string{token.Pin}, Protocols: []string{"h2"}})
 	if err != nil {

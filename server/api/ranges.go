@@ -39,8 +39,8 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 	}
 }
 
-// apart refuses networks that turn out to have addresses of another one. The state refuses them too, but only knows a range once the
-// provider has said it: their machines would wait for ever.
+// apart refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
+// reported the range, which would leave their machines waiting forever.
 func (b *base) apart(ctx context.Context, objects []*provisionrv1.Object, asked []*inquiry) {
 	for _, q := range asked {
 		n := q.completed

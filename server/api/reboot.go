@@ -27,8 +27,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	if boot == "" {
 		return nil, errs.New(errs.Conflict, "cannot reboot %s: its agent has not reported yet", slot)
 	}
-	// Nobody can tell a machine that is dead or cut off. What has been told has time to come back, which must not hold up the
-	// repair of one that does not.
+	// A dead or unreachable machine cannot receive the request, and the grace period of a reboot must not delay its repair.
 	if connected, complete := s.Agents.Connected(); complete && !connected[m.GetMetadata().GetName()] {
 		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot).
 			WithHint("its pool replaces it if it stays unreachable; `provisionr delete machine %s` replaces it now", slot)

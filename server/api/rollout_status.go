@@ -137,7 +137,7 @@ type explainer struct {
 	plan change.Plan
 	// paused says who paused all pools.
 	paused string
-	// told is what events say of the pool, all what they say of all pools.
+	// told summarizes the events about this pool; all summarizes those about all pools.
 	told, all telling
 }
 

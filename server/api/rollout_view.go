@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// asChanged is a pool as package change sees it, as far as the state tells: any server can explain what the leader waits for.
-// What the leader asks machines anew before each turn is taken from their last proofs.
+// asChanged builds package change's view of a pool from the state alone, so any server can explain what the leader waits for. The
+// machines' latest proofs stand in for the checks that the leader repeats before each turn.
 func asChanged(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) change.Pool {
 	out := change.Of(snapshot, p)
 	out.Health = change.Health{At: now, Why: state.PoolHealth(snapshot, p)}

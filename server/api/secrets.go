@@ -13,7 +13,7 @@ type secretService struct {
 	*base
 }
 
-// secretTries bounds how often a value is sealed anew because another one, or another data key, was committed meanwhile.
+// secretTries bounds how often a value is resealed because another value, or another data key, was committed meanwhile.
 const secretTries = 3
 
 func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListSecretsRequest) (*provisionrv1.ListSecretsResponse, error) {

@@ -109,7 +109,7 @@ func tablesOf(kinds []string) ([]state.Table, error) {
 
 type objectKey struct{ kind, name string }
 
-// watcher knows what one stream was sent.
+// watcher tracks what has been sent on one stream.
 type watcher struct {
 	kinds  []string
 	pool   string

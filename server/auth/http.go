@@ -101,7 +101,7 @@ func WriteGRPCError(w http.ResponseWriter, err error) {
 	w.WriteHeader(http.StatusOK)
 }
 
-// percentEncode keeps printable ASCII but for the percent sign (gRPC over HTTP/2, section Responses).
+// percentEncode keeps printable ASCII except the percent sign (gRPC over HTTP/2, section Responses).
 func percentEncode(s string) string {
 	var b strings.Builder
 	for _, c := range []byte(s) {

@@ -168,7 +168,7 @@ func (a *CA) signer(records Records, kind pki.Kind) (*pki.Authority, error) {
 }
 
 // active returns the authority that certifies a kind: the newest for agents and users, whom the servers verify, and the oldest that is
-// still trusted for servers. Whoever was away while another was made knows no newer one.
+// still trusted for servers. Clients that were offline during a rotation do not trust the newer one yet.
 func (a *CA) active(records Records, kind pki.Kind) (*raftlogv1.Authority, *x509.Certificate, error) {
 	var row *raftlogv1.Authority
 	var cert *x509.Certificate

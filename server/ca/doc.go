@@ -7,12 +7,12 @@
 //	active    trusted; of TLS the newest signs for agents and users, the oldest for servers
 //	retired   not trusted any more
 //
-// A rotation ([CA.Rotate]) adds an active one, and says until when those before are trusted; the leader retires them then
-// ([CA.Due]). Servers show certificates of the oldest until that time: whoever was away knows it.
+// A rotation ([CA.Rotate]) adds an active authority and sets the time at which the leader retires the earlier ones ([CA.Due]). Until
+// then servers present certificates from the oldest, which clients that missed the rotation still trust.
 //
-// For ssh there is an authority of its own, an Ed25519 key: the active one signs, prepared ones are trusted. It makes host
-// certificates for machines and short-lived user certificates; see [CA.SignHost] and [CA.SignUser]. What reads the authorities
-// of TLS leaves those of ssh out.
+// SSH has a separate authority, an Ed25519 key: the active one signs, prepared ones are trusted. It makes host certificates for
+// machines and short-lived user certificates; see [CA.SignHost] and [CA.SignUser]. Functions that read TLS authorities skip the SSH
+// ones.
 //
 // Secrets of users are encrypted with the same data key, each bound to its name and revision.
 //

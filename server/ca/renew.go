@@ -78,7 +78,7 @@ func (r *Renewer) Renew(ctx context.Context) time.Duration {
 	return wait
 }
 
-// once is Renew, but for the log.
+// once is Renew without the logging.
 func (r *Renewer) once() (time.Duration, error) {
 	a := r.config.CA
 	now := a.config.Now()

@@ -44,7 +44,7 @@ func (a *CA) OpenSecret(s *provisionrv1.Secret) ([]byte, error) {
 // resealBytes bounds the ciphertexts of one command, in bytes: a log entry holds 1 MiB.
 const resealBytes = 512 << 10
 
-// reseal encrypts all secrets anew and returns them in parts that fit into a command each.
+// reseal re-encrypts all secrets and returns them in parts that fit into a command each.
 func reseal(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, error) {
 	var parts [][]*provisionrv1.Secret
 	size := resealBytes

@@ -62,8 +62,8 @@ func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 	return putAuthority(next), nil
 }
 
-// RotateSSH returns the commands that prepare another authority for ssh. Machines trust it at once. It signs, and the present one is
-// retired, only at a time: who logs in then finds no machine that does not know it, but for those that were away all along.
+// RotateSSH returns the commands that prepare a new SSH authority. Machines trust it immediately, but it starts signing, and the
+// current one is retired, only at until. By then every machine trusts it, except those that were offline the whole time.
 func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	for row := range records.Authorities() {

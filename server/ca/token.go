@@ -93,7 +93,7 @@ type ServerToken struct {
 	ID string
 	// Secret is 32 random bytes; the row has its SHA-256.
 	Secret []byte
-	// Pin is the key of the authority by which the new server knows the cluster.
+	// Pin is the key of the authority by which the new server authenticates the cluster.
 	Pin string
 }
 

@@ -39,7 +39,7 @@ func (a *CA) OpenZoneKey(k *provisionrv1.ZoneKey) ([]byte, error) {
 // zoneKeysPerCommand bounds the zone keys of one command: a log entry holds 1 MiB, a key less than 700 bytes.
 const zoneKeysPerCommand = 1000
 
-// resealZoneKeys encrypts all zone keys anew and returns them in parts that fit into a command each.
+// resealZoneKeys re-encrypts all zone keys and returns them in parts that fit into a command each.
 func resealZoneKeys(records Records, old, ring *seal.Ring) ([][]*provisionrv1.ZoneKey, error) {
 	var parts [][]*provisionrv1.ZoneKey
 	for k := range records.ZoneKeys() {

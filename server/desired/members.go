@@ -14,9 +14,9 @@ import (
 // chunkSize is how many slots, by index, one chunk of membership holds: one machine's change costs its peers one chunk.
 const chunkSize = 256
 
-// readyPrefix begins the names of components that say which members are ready. They are told, but left out of
-// Desired.hash: readiness asks nothing of a machine, and with it in the hash each machine that becomes ready would have
-// all its peers converge, report and be judged anew.
+// readyPrefix begins the names of components that say which members are ready. They are sent to agents, but left out of Desired.hash:
+// readiness requires no change on a machine, and with it in the hash each machine that becomes ready would make all its peers converge,
+// report and be evaluated again.
 const readyPrefix = "ready/"
 
 // chunks returns the encoded membership of a pool: every slot, held or not, for templates depend on the names alone, and

@@ -131,7 +131,7 @@ func downloadsOf(downloads []*provisionrv1.Download) ([]*agentv1.Download, error
 func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 	var out []*agentv1.File
 	for _, f := range files {
-		// What is not given the agent knows best: it sees what is there.
+		// Unspecified attributes are left to the agent, which can see the existing file.
 		c, mode := &agentv1.File{Path: f.GetPath(), Owner: f.GetOwner(), Group: f.GetGroup()}, uint32(0)
 		if f.GetAbsent() || f.GetLink() != "" {
 			// Without a meaning, but members of the last release hash it.

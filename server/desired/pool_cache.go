@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// poolKey identifies what a pool component is made from, but for what it refers to.
+// poolKey identifies the inputs of a pool component, excluding the objects it refers to.
 type poolKey struct {
 	uid, name       string
 	generation      uint64

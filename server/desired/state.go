@@ -15,9 +15,9 @@ import (
 
 // State is the desired state of one machine. It is immutable; bodies are shared between machines.
 type State struct {
-	// Desired is what the agent is told first. Its components are sorted by name. Its hash leaves out the programs that this
-	// member has for the machine, beside readiness: members of different builds have different ones, and would otherwise
-	// disagree about whether a machine is as desired.
+	// Desired is sent to the agent first. Its components are sorted by name. Its hash leaves out the programs that this member has for
+	// the machine, as well as readiness: members of different builds have different ones, and would otherwise disagree about whether a
+	// machine is as desired.
 	Desired *agentv1.Desired
 	parts   []part
 	// revision hashes all components, also those that Desired.Hash leaves out.

@@ -23,8 +23,8 @@ type vpnNodes struct {
 	nodes []*agentv1.VpnNode
 	// relays and gateways are the machine ids of those that can be counted on.
 	relays, gateways []string
-	// mesh says that all machines may be peers of each other. Beyond it each end that is no relay has one, its home, for all of
-	// its traffic, so that one machine that joins is told to relays alone.
+	// mesh means that all machines may peer directly. Otherwise each non-relay node sends all traffic through its home relay, so only
+	// relays need an update when a machine joins.
 	mesh bool
 }
 
@@ -192,8 +192,8 @@ func (a *vpnNodes) seenBy(w viewer) []*agentv1.VpnNode {
 	return nodes
 }
 
-// via returns the relay between a node and a viewer, which is a relay itself or in a mesh; empty where they are peers of each
-// other. The relay that is the node's home is told itself: it is a peer.
+// via returns the relay between a node and a viewer (a relay or a mesh member), or "" if they peer directly. The node's home relay gets
+// its own id, which also means a direct peer.
 func (a *vpnNodes) via(w viewer, n *agentv1.VpnNode) string {
 	other := viewer{pool: n.Pool, behindNAT: n.BehindNat}
 	if n.MachineId == "" {

@@ -19,7 +19,7 @@ const defaultTTL = 30
 type Config struct {
 	// Hosts returns the addresses at which a member answers DNS. Nil means [MemberHosts].
 	Hosts func(*provisionrv1.Member) []netip.Addr
-	// Signing knows the keys of zones. Nil means that no zone is signed.
+	// Signing provides the keys of zones. Nil means that no zone is signed.
 	Signing Signing
 }
 
@@ -65,7 +65,7 @@ func plan(s *state.Snapshot, cfg Config) []zone.Config {
 	return newView(s, cfg).plan()
 }
 
-// newView reads a snapshot whole, but for its records.
+// newView reads everything from a snapshot except its records.
 func newView(s *state.Snapshot, cfg Config) *view {
 	v := &view{cfg: cfg, layout: newLayout(s, cfg), pools: map[string]*group{}, roles: map[roleKey]*group{}}
 	v.at(s)

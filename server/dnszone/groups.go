@@ -37,7 +37,7 @@ func (g *group) shared() []share {
 }
 
 // set notes whether a slot is ready. It reports whether the slot is, or was, among those that share the names, and whether
-// the group does not know any more who these are: then it must be made anew.
+// the group has too few candidates left to determine those slots, in which case it must be rebuilt.
 func (g *group) set(slot string, ready bool) (touched, unknown bool) {
 	s := share{zone.Rank(slot), slot}
 	at, present := slices.BinarySearchFunc(g.best, s, compareShares)

@@ -36,7 +36,7 @@ type mark struct {
 	defaultZone string
 }
 
-// origin is one zone but for its records.
+// origin is one zone without its records.
 type origin struct {
 	name string
 	// object is the name of the zone object; reverse zones have none.

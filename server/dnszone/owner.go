@@ -24,8 +24,7 @@ const (
 // roleKey is a role within a zone object.
 type roleKey struct{ zone, role string }
 
-// view makes the records of single names from a snapshot. Whoever builds zones anew or in part asks it for the same names
-// and gets the same records.
+// view computes the records of individual names from a snapshot. Full and incremental builds both use it, so they get the same records.
 type view struct {
 	cfg    Config
 	s      *state.Snapshot

@@ -33,8 +33,8 @@ type PublisherConfig struct {
 	Logger  *slog.Logger
 	// Zones says what the state does not; its zero value serves.
 	Zones Config
-	// Delta, if set, is told of each new version of a zone before it is answered, with the names that may differ, the
-	// origin's apart. Nil names mean that any may; no version means that the zone goes.
+	// Delta, if set, is called with each new version of a zone before it is served, and with the names other than the origin that may
+	// differ. Nil names means that any may differ; a nil to means that the zone is removed.
 	Delta func(from, to *zone.Zone, names []string)
 }
 
@@ -46,9 +46,9 @@ const (
 	pause, longest = 10 * time.Second, 5 * time.Minute
 )
 
-// Publisher keeps a DNS server's zones at the state. A change costs what it changes, not what there is; only a change of
-// the zones themselves, of networks or of servers has all of them built anew. A zone that cannot be signed is left out until
-// it can: nobody who checks would take it unsigned, and others must not take what is old.
+// Publisher keeps a DNS server's zones in sync with the state. An update's cost is proportional to the change; only changes to the
+// zones themselves, networks or servers rebuild all zones. A zone is omitted while it cannot be signed: validating resolvers would
+// reject it unsigned, and others must not get stale data.
 type Publisher struct {
 	cfg PublisherConfig
 	// view and zones, by origin without final dot, are what was published last, at a publication of the state and under a
@@ -123,7 +123,7 @@ func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 	if t.same {
 		return nil
 	}
-	// What fails from here on has the next turn build anew.
+	// A failure from here on makes the next turn rebuild all zones.
 	view := p.view
 	p.view = nil
 	if err := p.carryOut(ctx, t, serial); err != nil {

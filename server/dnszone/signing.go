@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Signing knows the DNSSEC keys of zones. What it says follows from the snapshot alone, so that all servers sign alike; a
-// change of it must come with a change of names, else it waits for the next one. Origins have no final dot.
+// Signing provides the DNSSEC keys of zones. Its results depend on the snapshot alone, so that all servers sign alike; a change in them
+// must come with a change of names, else it waits for the next one. Origins have no final dot.
 type Signing interface {
 	// Mode says how a zone is signed whose object asks for wanted: as long as it has no active key it is not.
 	Mode(s *state.Snapshot, origin string, wanted zone.Signing) zone.Signing

@@ -43,7 +43,7 @@ func (t *turn) names() (n int) {
 	return n
 }
 
-// change makes the next versions out of the present ones. It returns nil if they have to be built anew.
+// change makes the next versions out of the present ones. It returns nil if they have to be rebuilt in full.
 func (p *Publisher) change(s *state.Snapshot, serial uint32) (*turn, error) {
 	view := p.view
 	if view == nil {
@@ -117,7 +117,7 @@ func advance(from *zone.Zone, serial uint32, changes []zone.Change) (version, er
 	return version{from: from, zone: to, names: names}, nil
 }
 
-// build makes all zones anew.
+// build rebuilds all zones.
 func (p *Publisher) build(s *state.Snapshot) (*turn, error) {
 	view := newView(s, p.cfg.Zones)
 	t := &turn{versions: make(map[string]version, len(view.layout.zones))}

@@ -1,5 +1,5 @@
-// Package fleet knows which member has which agent's session, and reaches agents through it.
+// Package fleet tracks which member holds each agent's session and routes requests to agents through that member.
 //
-// It is soft state: each member asks the others every second for what changed. A member that cannot be asked makes the
-// picture incomplete, which its readers must not take for silence of that member's agents.
+// This is soft state: each member polls the others for changes every second. If a member is unreachable the view is incomplete, and
+// callers must not conclude that its agents are silent.
 package fleet

@@ -41,8 +41,7 @@ type Config struct {
 	Interval time.Duration
 }
 
-// Fleet knows which agents are connected to any member, by asking the others again and again. An answer counts for five
-// intervals.
+// Fleet tracks which agents are connected to any member by polling the other members. An answer is valid for five intervals.
 type Fleet struct {
 	config Config
 

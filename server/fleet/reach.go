@@ -53,7 +53,7 @@ func (f *Fleet) Exec(ctx context.Context, machineID, slot string, req *provision
 	}
 }
 
-// Verify returns when the machine has proven its assumptions anew and the proofs are committed.
+// Verify returns when the machine has proven its assumptions again and the proofs are committed.
 func (f *Fleet) Verify(ctx context.Context, machineID string) error {
 	holder, err := f.holder(machineID)
 	if err != nil {

@@ -82,7 +82,7 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 	m.Metadata.Version = a.version
 	a.Put(m)
 	if r := a.Revocation(state.RevokedKey(m.GetKeyFingerprint())); r != nil {
-		// It joined anew with the key that it had.
+		// The member rejoined with its previous key.
 		a.Delete(r)
 	}
 	// Name servers are records.

@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Bounds of facts; what is above them is cut.
+// Size limits for facts; the excess is truncated.
 const (
 	maxHostKeys = 8
 	maxHostKey  = 2048
@@ -22,8 +22,8 @@ func validVpnKey(text string) bool {
 	return err == nil && len(key) == 32 && len(text) == 44
 }
 
-// setFacts records what an agent says about its machine, which the caller writes. Two machines that say that one WireGuard key
-// is theirs are clones: what the second says is not believed.
+// setFacts sets the agent-reported facts on m; the caller stores m. Two machines that report the same WireGuard key are clones, and the
+// second one's claim is ignored.
 func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	facts = cleanFacts(facts)
 	if key := facts.GetVpnPublicKey(); key != "" {

@@ -56,7 +56,7 @@ func (a *applier) succeed(slot *provisionrv1.Slot, heir *provisionrv1.Machine, w
 	name, id := slot.GetMetadata().GetName(), heir.GetMetadata().GetName()
 	a.hold(slot, id, "")
 	if heir.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
-		// What it has left to prove is the name; the clock for that begins with the next plan.
+		// Only the name remains to be proven; the next plan sets the deadline for that.
 		heir.Status.Reason, heir.Status.Deadline = "has taken over "+name, nil
 	}
 	a.Put(heir)

@@ -60,9 +60,8 @@ func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 	return nil
 }
 
-// putSealedKey replaces the key by one of a higher version. It was made from the one before: of two that were made from
-// the same one the second is refused, or it would take out what the first put in. So is a key that leaves secrets or zone keys
-// behind which it cannot decrypt.
+// putSealedKey replaces the key with a higher version derived from the current one. The second of two updates based on the same version
+// is refused, since it would undo the first. So is a key that cannot decrypt all secrets and zone keys.
 func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 	wanted, present := c.GetKey(), a.SealedKey()
 	switch {

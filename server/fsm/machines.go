@@ -158,8 +158,7 @@ func (a *applier) deleteMachine(name string) *errs.Error {
 	return nil
 }
 
-// release gives back what a machine that is gone held. An heir takes over where the holder is gone; where the heir is, the
-// holder stays.
+// release frees the resources of a machine that is gone. If it held its slot, an heir takes over; if it was the heir, the holder stays.
 func (a *applier) release(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	a.releaseAddresses(id)

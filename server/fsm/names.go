@@ -76,8 +76,8 @@ func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
 	return zoneOwner(zone).checkRecords(spec.GetRecords())
 }
 
-// checkNesting refuses a signed zone around or within another one: there are no delegations, so that a signed zone denies what
-// is within it. What is so already is left.
+// checkNesting refuses a signed zone around or within another one: there are no delegations, so that a signed zone denies the existence
+// of a zone within it. Existing nesting is tolerated.
 func (a *applier) checkNesting(present, zone *provisionrv1.Zone) *errs.Error {
 	domain, signed := zone.GetSpec().GetDomain(), isSigned(zone)
 	was := present != nil && present.GetSpec().GetDomain() == domain
@@ -103,7 +103,7 @@ func isSigned(z *provisionrv1.Zone) bool {
 	return z.GetSpec().GetDnssec() == "presigned" || z.GetSpec().GetDnssec() == "online"
 }
 
-// checkRecords checks the static records of one owner. Who else has their names is for the registry to say.
+// checkRecords checks the static records of one owner. The name registry detects conflicts with other owners.
 func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Error {
 	if len(records) > o.most {
 		return errs.New(errs.Invalid, "%s has %d records: the most is %d", o.text, len(records), o.most)
@@ -180,7 +180,7 @@ func (o recordOwner) target(name string) bool {
 	return name != "" && validRecordName(dnszone.Target(name, o.domain))
 }
 
-// checkPoolNames checks what a pool says of names beyond aliases.
+// checkPoolNames validates a pool's DNS names other than aliases.
 func (a *applier) checkPoolNames(p *provisionrv1.Pool) *errs.Error {
 	owner := a.poolOwner(p)
 	if err := owner.checkRecords(p.GetSpec().GetRecords()); err != nil {

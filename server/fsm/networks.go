@@ -61,9 +61,8 @@ func (a *applier) checkReverse(n *provisionrv1.Network, parsed state.Range) *err
 	return nil
 }
 
-// remember returns a network as it is to be recorded: with what the user wrote, and completed by what the provider had added
-// to that before, so that nothing that machines use goes away until the provider has completed it anew. What says what was
-// written is such a completion already.
+// remember returns the network to store: the user's spec plus the values that the provider added earlier, so machines keep them until
+// the provider completes the spec again. A network with Written set is already complete.
 func (a *applier) remember(present, wanted *provisionrv1.Network) *provisionrv1.Network {
 	out := proto.CloneOf(wanted)
 	switch {
@@ -76,8 +75,7 @@ func (a *applier) remember(present, wanted *provisionrv1.Network) *provisionrv1.
 	return out
 }
 
-// carryOver fills in what the provider had added to the same network. Where the range or the gateway change, what was derived
-// from them does not hold.
+// carryOver copies the values that the provider added to the same network, except those derived from a range or gateway that changed.
 func carryOver(present *provisionrv1.Network, is *provisionrv1.NetworkSpec) {
 	was, wrote := present.GetSpec(), present.GetWritten()
 	if is.GetProvider() == "" || was.GetProvider() != is.GetProvider() || was.GetId() != is.GetId() || !slices.Equal(was.GetSubnets(), is.GetSubnets()) {
@@ -109,7 +107,7 @@ func carryOver(present *provisionrv1.Network, is *provisionrv1.NetworkSpec) {
 	}
 }
 
-// sameNetwork compares specifications, and what was written where that is known.
+// sameNetwork compares the specs, and the Written specs if both are set.
 func sameNetwork(a, b *provisionrv1.Network) bool {
 	return proto.Equal(a.GetSpec(), b.GetSpec()) && (a.GetWritten() == nil || b.GetWritten() == nil || proto.Equal(a.GetWritten(), b.GetWritten()))
 }

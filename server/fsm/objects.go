@@ -47,7 +47,7 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 		objects = a.sized(objects)
 		a.letGo(objects)
 	}
-	// What names belong to is written first, so that pools find their zones and networks.
+	// Write referenced objects first, so that pools find their zones and networks.
 	rank := func(o *provisionrv1.Object) int {
 		switch o.GetKind().(type) {
 		case *provisionrv1.Object_User:

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/dnszone"
 )
 
-// Bounds of one report and of what is kept of reports; what is above them is dropped.
+// Limits on one report and on stored report data; the excess is dropped.
 const (
 	maxReportProofs  = 4096
 	maxReportEvents  = 64
@@ -69,7 +69,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	return nil
 }
 
-// telling notes, before a machine is written, whether what its name says of it is about to change.
+// telling marks names as changed if storing m will change the facts published for it in DNS. Call it before storing m.
 func (a *applier) telling(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	if a.Slot(m.GetSpec().GetSlot()).GetHolder() == id && !dnszone.SameFacts(a.Machine(id), m) {
@@ -77,8 +77,8 @@ func (a *applier) telling(m *provisionrv1.Machine) {
 	}
 }
 
-// prove keeps the newest outcome of one observer; a state of unspecified withdraws it. What a machine says of one that
-// is gone, unknown or of another pool is dropped: only members of a pool look at each other.
+// prove keeps the newest outcome of one observer; a state of unspecified withdraws it. A proof about a machine that is gone, unknown or
+// of another pool is dropped: only members of a pool observe each other.
 func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 	observer, id := by.GetMetadata().GetName(), p.GetMachine()
 	if id == "" {
@@ -134,7 +134,7 @@ func (a *applier) hasRoom(id, observer string) bool {
 	return own < maxPeerProofs && all < maxMachineProofs
 }
 
-// proofEvent tells of an assumption that a machine in service lost or got back.
+// proofEvent records an event when an assumption fails or recovers on a machine in service.
 func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv1.Proof) {
 	failed := provisionrv1.ProofState_PROOF_STATE_FAILED
 	slot := m.GetSpec().GetSlot()

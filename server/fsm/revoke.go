@@ -37,8 +37,8 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	return nil
 }
 
-// revokeServer refuses the certificates of a server that is removed: it can make itself new ones as long as the authority is trusted
-// whose key it knows.
+// revokeServer revokes a removed server's certificates. That server has the authority's key and can issue itself new ones as long as
+// the authority is trusted.
 func (a *applier) revokeServer(m *provisionrv1.Member) *errs.Error {
 	if m.GetKeyFingerprint() == "" || a.FeatureLevel() < state.LevelRevocations {
 		return nil

@@ -17,8 +17,8 @@ import (
 // maxRevisions is how many revisions of a pool are kept beside those that machines have.
 const maxRevisions = 20
 
-// roll records the revision of a new generation and begins its way to the machines, before the pool is written. Nobody needs a
-// trial of what no machine would notice, of what was proven before, or where nothing serves yet.
+// roll records a new generation's revision and starts its rollout, before the pool is stored. The trial is skipped if the change does
+// not affect machines, was proven before, or no machine is in service yet.
 func (a *applier) roll(present, pool *provisionrv1.Pool, leaver uint32) {
 	pool.Rollout = present.GetRollout()
 	generation := pool.GetMetadata().GetGeneration()
@@ -47,7 +47,7 @@ func (a *applier) roll(present, pool *provisionrv1.Pool, leaver uint32) {
 	a.forgetRevisions(pool)
 }
 
-// goOn keeps what became of the trial of a generation that asks the same of machines, as before the pool was scaled.
+// goOn carries the trial's state over to a generation with the same machine configuration, for example after scaling.
 func (a *applier) goOn(present, pool *provisionrv1.Pool, r *provisionrv1.Rollout) {
 	before := present.GetRollout()
 	if before == nil || !proto.Equal(ofMachines(present.GetSpec()), ofMachines(pool.GetSpec())) {
@@ -69,7 +69,7 @@ func (a *applier) serves(pool string) bool {
 	return false
 }
 
-// triedBefore says whether a pool asks of its machines what its settled generation does, or one that was true on all of them.
+// triedBefore reports whether the pool's machine configuration equals that of its settled generation, or of one proven on all machines.
 func (a *applier) triedBefore(present, pool *provisionrv1.Pool) bool {
 	asked := ofMachines(pool.GetSpec())
 	if proto.Equal(asked, ofMachines(a.PoolAt(present, state.Wanted(present, nil)).GetSpec())) {
@@ -83,14 +83,14 @@ func (a *applier) triedBefore(present, pool *provisionrv1.Pool) bool {
 	return false
 }
 
-// ofMachines returns a specification without what machines do not notice.
+// ofMachines returns a copy of a spec without the fields that do not affect machines.
 func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	s = proto.CloneOf(s)
 	s.Size, s.MinSize, s.Safety, s.Rollout, s.Records, s.Endpoints = 0, nil, nil, nil, nil, nil
 	return s
 }
 
-// forgetRevisions drops the oldest revisions beyond the bound, but for those that machines have and the last that was proven.
+// forgetRevisions drops the oldest revisions beyond the bound, except those that machines have and the last that was proven.
 func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	all := slices.Collect(a.Revisions(name))
@@ -162,8 +162,8 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 	return nil
 }
 
-// beginTurn lets a machine interrupt what it serves. One that does not serve takes nothing more away, so it is only bounded by
-// others like it: what mends it must not wait for the damage that it mends.
+// beginTurn allows a machine to interrupt its service. A machine already out of service costs no more availability, so it is limited
+// only by others like it: a repair must not be blocked by the outage it fixes.
 func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {

@@ -19,8 +19,8 @@ const (
 	maxCiphertext = 64<<10 + 64
 )
 
-// putSecret creates or replaces a secret. Of two values that were written over the same one the second is refused, and so is
-// what was encrypted with a data key that is not the newest any more: nothing would encrypt it anew.
+// putSecret creates or replaces a secret. It refuses the second of two updates based on the same value, and a value encrypted with an
+// outdated data key, which would never be re-encrypted.
 func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	wanted := c.GetSecret()
 	name := wanted.GetMetadata().GetName()
@@ -66,7 +66,7 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 		return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")
 	}
 	a.Delete(secret)
-	// What is left counts on for a secret of the same name. The oldest such rest goes when there are too many.
+	// A tombstone lets a later secret of the same name continue the numbering. The oldest is dropped when there are too many.
 	if count(a.DeletedSecrets(), maxSecrets) >= maxSecrets {
 		a.Delete(slices.MinFunc(slices.Collect(a.DeletedSecrets()), func(x, y *provisionrv1.Secret) int {
 			return cmp.Or(x.GetMetadata().GetDeleted().AsTime().Compare(y.GetMetadata().GetDeleted().AsTime()),
@@ -97,7 +97,7 @@ func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secre
 	return nil
 }
 
-// leavesBehind returns the first secret that nobody could decrypt with a key any more, or "".
+// leavesBehind returns the first secret whose key version is outside the range of key, or "".
 func (a *applier) leavesBehind(key *raftlogv1.SealedKey) string {
 	for s := range a.Secrets() {
 		if s.GetKeyVersion() < key.GetOldest() || s.GetKeyVersion() > key.GetNewest() {

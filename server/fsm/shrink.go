@@ -40,7 +40,7 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	return a.resize(present, size-1, number)
 }
 
-// resize gives a pool another size, and tells who goes. The leaver is the number of a machine that is to, or 0.
+// resize changes a pool's size and reports which machines leave. leaver is the number of a machine that must leave, or 0.
 func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.Error {
 	pool := proto.CloneOf(present)
 	pool.Spec.Size = size
@@ -68,7 +68,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	return nil
 }
 
-// leave says who goes when a pool gets another size: whom a person named, then machines that do not serve, then the highest numbers.
+// leave selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
 func (a *applier) leave(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {

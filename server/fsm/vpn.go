@@ -72,8 +72,7 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	return nil
 }
 
-// apart refuses a range that has addresses in common with a network or a vpn, but for the one that it is of itself. A range
-// that is not known yet overlaps nothing.
+// apart refuses a range that overlaps a network or a vpn, other than its own. A range that is not known yet overlaps nothing.
 func (a *applier) apart(kind, name string, prefix netip.Prefix) *errs.Error {
 	conflict := func(otherKind, other string, theirs netip.Prefix) *errs.Error {
 		if kind == otherKind && name == other || !theirs.IsValid() || !prefix.IsValid() || !theirs.Overlaps(prefix) {
@@ -129,8 +128,8 @@ func (a *applier) vpnAddresses(vpn string) []netip.Addr {
 	return used
 }
 
-// vpnRoom hands out the free addresses of a Vpn, the lowest first, the first and the last of the range left out. It does not
-// see what is given back after it was made.
+// vpnRoom hands out the free addresses of a Vpn, the lowest first, the first and the last of the range left out. It does not see
+// addresses released after its creation.
 type vpnRoom struct {
 	vpn    string
 	prefix netip.Prefix
@@ -205,8 +204,8 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 	return nil
 }
 
-// peerIsApart refuses a key or a route that another end of the Vpn has: WireGuard knows ends by their key, and a range leads to
-// one of them.
+// peerIsApart refuses a key or route used by another node of the Vpn: WireGuard identifies nodes by key and routes each range to only
+// one.
 func (a *applier) peerIsApart(name string, spec *provisionrv1.VpnPeerSpec) *errs.Error {
 	if !validVpnKey(spec.GetPublicKey()) {
 		return errs.New(errs.Invalid, "vpn peer %s: %q is not a public key", name, clip(spec.GetPublicKey(), maxName)).
@@ -260,8 +259,8 @@ func (a *applier) deleteVpnPeer(name string) *errs.Error {
 }
 
 // joinVpn gives a machine, which the caller writes, an address of its pool's Vpn once its key is known, and takes back one of a
-// Vpn that the pool is not in. Where no address is free the machine does without: what it reports must not be lost for that. It
-// gets one with a later report, or when the Vpn grows or loses a peer.
+// Vpn that the pool is not in. Where no address is free the machine gets none, and its report is still accepted. It gets one with a
+// later report, or when the Vpn grows or loses a peer.
 func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	slot := m.GetSpec().GetSlot()
 	switch joined, err := a.enterVpn(pool, m, nil); {
@@ -322,7 +321,7 @@ func (a *applier) fitVpn(present, pool *provisionrv1.Pool) {
 	a.enterAll(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
 }
 
-// enterAll has machines of a pool enter its Vpn. One event tells of all: there may be thousands.
+// enterAll adds machines of a pool to its Vpn. It records a single event, since there may be thousands.
 func (a *applier) enterAll(pool *provisionrv1.Pool, which func(*provisionrv1.Machine) bool) {
 	name, vpn := pool.GetMetadata().GetName(), a.Vpn(pool.GetSpec().GetVpn().GetName())
 	var room *vpnRoom

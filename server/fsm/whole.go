@@ -19,8 +19,8 @@ func (a *applier) judge(check func() *errs.Error) *errs.Error {
 	return nil
 }
 
-// sized returns the objects with the present size of the pools whose manifest does not give one. What else scales the pool is
-// before or after this request, never lost to it.
+// sized returns the objects with the present size of the pools whose manifest does not give one. Concurrent scaling is ordered before
+// or after this request and is never lost.
 func (a *applier) sized(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	objects = slices.Clone(objects)
 	for i, o := range objects {

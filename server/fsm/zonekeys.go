@@ -83,8 +83,8 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	return nil
 }
 
-// moveZoneKey has a published key become active, and the active one before retired with it, or notes when an active key signed
-// its zone anew. Nothing else about a key changes.
+// moveZoneKey activates a published key and retires the previously active one, or records when an active key re-signed its zone.
+// Nothing else about a key changes.
 func (a *applier) moveZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error {
 	name, from, to := present.GetMetadata().GetName(), present.GetState(), wanted.GetState()
 	switch {
@@ -168,7 +168,7 @@ func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provision
 	return nil
 }
 
-// leavesZoneKeyBehind returns the first zone key that nobody could decrypt with a data key any more, or "".
+// leavesZoneKeyBehind returns the first zone key whose data key version is outside the range of key, or "".
 func (a *applier) leavesZoneKeyBehind(key *raftlogv1.SealedKey) string {
 	for k := range a.ZoneKeys() {
 		if k.GetKeyVersion() < key.GetOldest() || k.GetKeyVersion() > key.GetNewest() {

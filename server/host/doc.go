@@ -1,4 +1,4 @@
-// Package host has what the providers that run machines on this host share: names, ids, seeds and the kinds of errors. Its
+// Package host contains code shared by the providers that run machines on this host: names, ids, seeds and the kinds of errors. Its
 // subpackages have the rest:
 //
 //	files     files that are written whole, locks, the end of a file

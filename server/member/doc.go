@@ -1,7 +1,7 @@
-// Package member is what the servers of one cluster say to each other on port 7445, beside Raft itself.
+// Package member implements communication between a cluster's servers on port 7445, alongside Raft.
 //
-// One port carries two protocols, told apart by ALPN (RFC 7301) after a mutual TLS handshake: Raft's own stream and
-// gRPC. [Listener] accepts and splits, [Conns] dials, [Service] answers MemberService. Who may connect and how a peer is
-// recognised is said by the TLS configurations that the owner passes in: they must demand and verify a certificate of a
-// server of this cluster and, when dialling, of the very member that was meant.
+// One port carries two protocols, selected by ALPN (RFC 7301) after a mutual TLS handshake: Raft's own stream and gRPC. [Listener]
+// accepts and splits, [Conns] dials, [Service] answers MemberService. Who may connect and how a peer is recognised is determined by the
+// TLS configurations that the owner passes in: they must demand and verify a certificate of a server of this cluster and, when
+// dialling, of the intended member.
 package member

@@ -89,7 +89,7 @@ type FirewallGroups interface {
 	DeleteFirewall(ctx context.Context, pool string) error
 }
 
-// Firewall is what may reach the machines of a pool. All else inbound is dropped, all outbound is allowed.
+// Firewall specifies the traffic allowed to reach the machines of a pool. All else inbound is dropped, all outbound is allowed.
 type Firewall struct {
 	ClusterID, ClusterName, Pool string
 	// Network that the group belongs to.
@@ -140,7 +140,7 @@ const (
 	Gone State = "gone"
 )
 
-// Instance is a machine as the provider knows it.
+// Instance is a machine as the provider reports it.
 type Instance struct {
 	MachineID  string
 	ProviderID string

@@ -34,7 +34,7 @@ type Providers interface {
 	Provider(name string) (provider.Provider, error)
 }
 
-// Sessions knows which agents are connected to any member. Its methods answer at once.
+// Sessions reports which agents are connected to any member. Its methods do not block.
 type Sessions interface {
 	// Connected returns the machines with a session; complete is false where some member could not be asked lately.
 	Connected() (machines map[string]bool, complete bool)

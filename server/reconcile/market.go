@@ -24,7 +24,7 @@ const (
 	maxCooling = 4096
 )
 
-// market is what a term knows of what its providers sell. Its methods are for workers: they may be called concurrently.
+// market holds the providers' offers for one leader term. Its methods are for workers: they may be called concurrently.
 type market struct {
 	mu sync.Mutex
 	// offers by pool; cooling by coolKey.

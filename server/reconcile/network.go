@@ -48,7 +48,8 @@ func (c caller) ensure(ctx context.Context, a Action) result {
 	return result{generation: c.Store.Read().Network(a.Network).GetMetadata().GetGeneration()}
 }
 
-// asking returns a network for its provider to complete: of what machines are offered, the provider's own is left to it anew.
+// asking returns a copy of a network for its provider to complete. NTP servers, DNS servers and proxy are reset to the user's values,
+// so that the provider supplies its own again.
 func asking(n *provisionrv1.Network) *provisionrv1.Network {
 	n = clone(n)
 	if wrote := n.GetWritten(); wrote != nil {

@@ -34,7 +34,7 @@ type Agents interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
-// rebooting says whether a machine has been told to boot again, and has time left for it.
+// rebooting reports whether a machine was asked to reboot and the reboot has not timed out.
 func (p *planner) rebooting(m *provisionrv1.Machine) bool {
 	r := m.GetStatus().GetReboot()
 	return r != nil && !p.passed(r.GetDeadline())

@@ -5,11 +5,11 @@
 // DHKEM X25519 with HKDF-SHA256, AES-256-GCM) for that member's sealing key, which never leaves the member's disk.
 // So a snapshot, a log or a backup of the state is of no use without one member's sealing key.
 //
-// What is wrapped is a [Ring]: the newest data key, which encrypts, and while a rotation is not complete also those
-// before it, which still decrypt. A rotation is thus safe to interrupt between any two of its commands.
+// The wrapped value is a [Ring]: the newest data key, which encrypts, and while a rotation is not complete also the earlier keys, which
+// still decrypt. A rotation is thus safe to interrupt between any two of its commands.
 //
-// A snapshot has the data key of its time, wrapped for the members of its time. After it was restored one of those wraps it for
-// the others, or exchanges it where a member had it that is none any more.
+// A snapshot contains the data key in use when it was taken, wrapped for the members at that time. After a restore, one of them wraps
+// the key for the other members, or rotates it if any of its holders is no longer a member.
 //
 // Invariants:
 //   - Every ciphertext names the version of its data key and is bound to its purpose: it cannot be moved to another place in the state.

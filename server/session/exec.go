@@ -84,7 +84,7 @@ func responseOf(slot string, out *agentv1.ExecOutput) (response *provisionrv1.Ex
 	return response, false
 }
 
-// Verify has a machine with a session here prove its assumptions anew, and returns when the proofs are committed. It has
+// Verify asks a machine with a session here to prove its assumptions again, and returns when the proofs are committed. The error has
 // kind NotFound where the machine has no session here.
 func (h *Hub) Verify(ctx context.Context, machineID string) error {
 	s, err := h.session(machineID)

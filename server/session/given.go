@@ -23,7 +23,7 @@ const (
 	// maxHostKeys bounds the keys that one machine has certified at a time, maxKey one of them in octets.
 	maxHostKeys = 8
 	maxKey      = 16 << 10
-	// hostCertTTL is how long a host certificate lasts; it is asked for anew at half of it.
+	// hostCertTTL is the lifetime of a host certificate. Renewal is requested halfway through.
 	hostCertTTL = 30 * 24 * time.Hour
 )
 

@@ -137,7 +137,7 @@ func (h *Hub) do(ctx context.Context, machineID string, c *raftlogv1.Command) er
 	return err
 }
 
-// identify returns the machine that a connection's certificate names. TLS has verified the certificate, but for its end.
+// identify returns the machine that a connection's certificate names. TLS has verified the certificate, except for its expiry.
 func (h *Hub) identify(ctx context.Context) (machineID string, cert *x509.Certificate, err error) {
 	p, _ := peer.FromContext(ctx)
 	if p == nil {
@@ -229,7 +229,7 @@ func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 	}
 }
 
-// refused logs what was refused to whom. The agent is told the same.
+// refused logs a refused call and its caller. The agent receives the same error.
 func (h *Hub) refused(ctx context.Context, what, machineID string, err error) {
 	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remote(ctx), "kind", string(errs.KindOf(err)), "error", err)
 }

@@ -28,7 +28,7 @@ type outbox struct {
 	desired *agentv1.Desired
 	trust   *agentv1.Trust
 	wanted  [][]byte
-	// offered is the newest desired state, which components are taken from; sentTrust is what the agent has been told.
+	// offered is the newest desired state, which components are taken from; sentTrust is the trust last sent to the agent.
 	offered   *desired.State
 	sentTrust *agentv1.Trust
 	err       error

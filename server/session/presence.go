@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Two holders of one identity are told apart from one machine that came back by time: within aliveWithin of its last
-// word a machine cannot have rebooted elsewhere, and one that was replaced does not return.
+// Timing distinguishes two holders of one identity from one machine reconnecting: a machine cannot have rebooted elsewhere within
+// aliveWithin of its last message, and one that was replaced does not return.
 const (
 	aliveWithin = 10 * time.Second
 	returnsIn   = 2 * time.Minute

@@ -43,7 +43,7 @@ func (h *Hub) watch() <-chan struct{} {
 		state.TableVpns, state.TableVpnPeers, state.TableSecrets)
 }
 
-// pass offers sessions what their machines should be: to all of them, or only to those that have not been told yet.
+// pass offers the desired state to all sessions, or only to those that have not received one yet.
 func (h *Hub) pass(all bool) {
 	snapshot := h.cfg.State.Read()
 	trusts := map[string]*agentv1.Trust{}

@@ -51,7 +51,7 @@ type report struct {
 	proofs   map[proofKey]*provisionrv1.Proof
 	events   []*provisionrv1.Event
 	dropped  int
-	// facts are the newest that the agent has told in its session, or nil.
+	// facts are the newest that the agent has reported in its session, or nil.
 	facts *provisionrv1.Facts
 }
 

@@ -9,9 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Bounds of what is remembered for [Store.Changes].
+// Limits on the history kept for [Store.Changes].
 const (
-	// MaxChanges is how many changed rows.
+	// MaxChanges is the maximum number of changed rows.
 	MaxChanges = 8192
 	// MaxChangeSize is how many octets the zones and pools among them have as they were before, in wire form.
 	MaxChangeSize = 4 << 20
@@ -77,7 +77,7 @@ func (c *changes) add(rows []Row) {
 // forget has the next publication be one that nothing before is known of.
 func (c *changes) forget() { c.pending, c.pendingSize, c.lost = nil, 0, true }
 
-// size is what a row keeps, as far as it may be much: up to a thousand times what others do.
+// size estimates the memory retained by rows that can be large: up to a thousand times the size of others.
 func (r Row) size() int {
 	switch before := r.Before.(type) {
 	case *ZoneRow:
@@ -108,7 +108,7 @@ func (c *changes) publish(publication uint64) {
 		// A quarter more, so that rows are not moved at each publication.
 		drop = min(over+MaxChanges/4, old)
 	}
-	// What is new fits by itself.
+	// The new rows alone are within the limit.
 	for left := c.size - sum(c.sizes[:drop]); left > MaxChangeSize; drop++ {
 		left -= c.sizes[drop]
 	}
@@ -127,8 +127,8 @@ func sum(sizes []int) (n int) {
 	return n
 }
 
-// note remembers the present row of a table that a row is about to replace or to be deleted from. One row more than are
-// remembered is enough to tell that there were too many.
+// note records the current version of a row about to be replaced or deleted. It stops at one more than MaxChanges, which is enough to
+// detect overflow.
 func (tx *Tx) note(t Table, row any) {
 	if t&dnsTables == 0 || len(tx.rows) > MaxChanges {
 		return

@@ -1,8 +1,8 @@
-// Package state is what the cluster knows: tables of immutable rows in memory, read through snapshots.
+// Package state holds the cluster's state: tables of immutable rows in memory, read through snapshots.
 //
-// Only the FSM writes, one transaction for each request of a log entry; what a whole entry changed becomes visible at
-// once, by [Store.Publish]. A [Snapshot] never changes and costs nothing to take. Rows are shared between all
-// snapshots: nobody may change what a snapshot returns.
+// Only the FSM writes, one transaction for each request of a log entry; an entry's changes become visible atomically with
+// [Store.Publish]. A [Snapshot] never changes and costs nothing to take. Rows are shared between all snapshots: callers must not modify
+// them.
 //
 // To follow changes, take the channel of [Store.Watch] first, then the snapshot: a change between the two closes the
 // channel, so none is missed.

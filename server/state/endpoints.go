@@ -28,8 +28,8 @@ func (s *Snapshot) Endpoints(network string) (api, agents []string) {
 	return api, agents
 }
 
-// Stranded says why machines that run on other hosts than the servers can never join with what a seed tells them; nil where they
-// can. A name may mean any host, but for localhost.
+// Stranded returns an error if machines on hosts other than the servers' could never join through the seed's endpoints. Any host name
+// except localhost is assumed to be reachable.
 func Stranded(network string, seed *provisionrv1.Seed) *errs.Error {
 	for _, endpoints := range [][]string{seed.GetApiEndpoints(), seed.GetAgentEndpoints()} {
 		if slices.ContainsFunc(endpoints, abroad) {

@@ -1,6 +1,6 @@
 package state
 
-// Fork returns a store of its own that begins with what this one has committed: what is written to it nobody else sees.
+// Fork returns an independent store that starts from this store's committed state. Writes to it are private.
 // It costs next to nothing.
 func (s *Store) Fork() *Store {
 	fork := &Store{db: s.db.Snapshot(), watchers: map[Table]chan struct{}{}}

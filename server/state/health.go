@@ -23,8 +23,8 @@ func (s *Snapshot) ChecksOf(p *provisionrv1.Pool, m *provisionrv1.Machine) []*pr
 	return p.GetSpec().GetChecks()
 }
 
-// CheckFault says what is wrong where a check of a pool as a whole holds on so many machines; it is empty where nothing is, and for
-// checks of single machines.
+// CheckFault describes the failure of a pool-wide check that passes on holds machines. It returns "" if the check is satisfied or is a
+// per-machine check.
 func CheckFault(name, on string, holds int) string {
 	switch {
 	case on == "any" && holds == 0:
@@ -35,9 +35,9 @@ func CheckFault(name, on string, holds int) string {
 	return ""
 }
 
-// PoolHealth says what does not hold for a pool as a whole, in one sentence that is empty where all does: a check that is to hold
-// on any machine, or on exactly one, is no fault of a machine. Its machines last said so by their proofs, which begin with yes or
-// no; those that are not ready do not count. A check that not all of them have yet says nothing.
+// PoolHealth describes a failing pool-wide check in one sentence, or returns "". Such a check must pass on any machine or on exactly
+// one, so its failure is no single machine's fault. Results come from the ready machines' latest proofs, which begin with yes or no. A
+// check is ignored until all of them have it.
 func PoolHealth(s *Snapshot, p *provisionrv1.Pool) string {
 	for _, c := range s.PoolAt(p, Wanted(p, nil)).GetSpec().GetChecks() {
 		if c.GetOn() != "any" && c.GetOn() != "one" {

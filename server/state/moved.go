@@ -6,8 +6,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Moved says which field of a provider tells where its machines are and differs, as spec.aws.region; it is empty for none.
-// Machines of a provider that has moved read as absent: they would be replaced, and run on unseen.
+// Moved returns the changed provider field that determines where machines are, such as spec.aws.region, or "". After such a change the
+// machines would appear absent: they would be replaced while still running untracked.
 func Moved(before, after *provisionrv1.Provider) string {
 	kind := kindOf(after)
 	if kindOf(before) != kind {

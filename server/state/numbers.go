@@ -33,8 +33,8 @@ func FinalNumbers(p *provisionrv1.Pool) iter.Seq[uint32] {
 	return lowest(p.GetRollout(), p.GetSpec().GetSize())
 }
 
-// among reports whether a number is one of those that so many machines have. Numbers are given in their order, but for those that
-// are away: they come after all others up to the top.
+// among reports whether number is among the first count machine numbers. Numbers are assigned in ascending order, except that those in
+// r.Away come after all others up to r.Top.
 func among(r *provisionrv1.Rollout, number, count uint32) bool {
 	away, top := r.GetAway(), r.GetTop()
 	if number == 0 || number > top {
@@ -88,7 +88,7 @@ func Leave(p *provisionrv1.Pool, leaving []uint32, atOnce bool) (away []uint32, 
 	if atOnce {
 		slices.Sort(away)
 	}
-	// What ends with the highest number says the same without it.
+	// A trailing entry equal to top is redundant: drop it and lower top.
 	for n := len(away); n > 0 && away[n-1] == top; n-- {
 		away, top = away[:n-1], top-1
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // Outdated says why a machine cannot become what its pool wants, so that it must be replaced; it is empty where the agent
-// can converge to it. What a pool leaves to the provider every machine has: a manifest that no longer names hardware or an image
-// takes no machine away.
+// can converge to it. Settings left to the provider match every machine: a manifest that no longer names hardware or an image replaces
+// no machine.
 func Outdated(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	spec, made := p.GetSpec(), m.GetSpec()
 	switch {
@@ -48,14 +48,14 @@ func hasHardware(made, wanted *provisionrv1.Hardware) bool {
 		slices.EqualFunc(disks[:min(len(disks), len(wanted.GetDisks()))], wanted.GetDisks(), sameDisk)
 }
 
-// sameDisk leaves out whether a disk is kept: to have one kept from now on must not cost what is on it.
+// sameDisk compares disks ignoring Keep: turning it on must not replace the disk and lose its data.
 func sameDisk(made, wanted *provisionrv1.Disk) bool {
 	wanted = proto.CloneOf(wanted)
 	wanted.Keep = made.GetKeep()
 	return proto.Equal(made, wanted)
 }
 
-// isPlaced reports whether a machine is where and how it is wanted. What it has and shall not have, as a public address, counts.
+// isPlaced reports whether a machine has the wanted placement. An unwanted extra, such as a public address, is a mismatch.
 func isPlaced(made, wanted *provisionrv1.Placement, index uint32) bool {
 	has := func(made, wanted string) bool { return wanted == "" || made == wanted }
 	return (len(wanted.GetZones()) == 0 || slices.Equal(made.GetZones(), wanted.GetZones())) &&

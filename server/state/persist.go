@@ -184,7 +184,7 @@ func loadObject(tx *Tx, m *meta, o *provisionrv1.Object) error {
 	return tx.err
 }
 
-// records yields the whole snapshot but for the end.
+// records yields the whole snapshot except the end record.
 func (s *Snapshot) records() iter.Seq[*raftlogv1.SnapshotRecord] {
 	return func(yield func(*raftlogv1.SnapshotRecord) bool) {
 		header := &raftlogv1.SnapshotHeader{Format: snapshotFormat, Version: s.Version()}

@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Objection says what speaks against a proof; it is empty for one that holds, and for what may be unprovable.
+// Objection returns why a proof is not acceptable, or "" if it holds or is allowed to be unprovable.
 func Objection(proof *provisionrv1.Proof, unprovable []string) string {
 	switch proof.GetState() {
 	case provisionrv1.ProofState_PROOF_STATE_PROVEN:

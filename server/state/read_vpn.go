@@ -42,7 +42,7 @@ func (s *Snapshot) MachinesWithVpnKey(publicKey string) iter.Seq[*provisionrv1.M
 	return scan[*provisionrv1.Machine](s, TableMachines, "vpn_key", key(publicKey))
 }
 
-// What holds for a Vpn whose specification leaves it out.
+// Defaults for fields that a Vpn's specification omits.
 const (
 	DefaultVpnPort      = port.WireGuard
 	DefaultVpnMeshLimit = 64

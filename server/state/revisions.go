@@ -8,7 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Revision returns what a pool was specified as at a generation, or nil where that is not kept.
+// Revision returns a pool's specification at a generation, or nil if it is not retained.
 func (s *Snapshot) Revision(pool string, generation uint64) *provisionrv1.Revision {
 	return get[*provisionrv1.Revision](s, TableRevisions, appendUint(key(pool), generation))
 }

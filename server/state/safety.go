@@ -10,8 +10,8 @@ func MaxUnavailable(p *provisionrv1.Pool) int {
 	return max(1, int(p.GetSpec().GetSize())/4)
 }
 
-// Away counts the machines of a pool that are out of service beside one of them: those that do not serve, and those that may
-// interrupt what they serve. What a pool is only growing by is not missed yet; below [LevelProven] that is not known.
+// Away counts a pool's machines, other than beside, that are out of service or allowed to interrupt service. Machines still being added
+// by a scale-up do not count, except below [LevelProven], where they cannot be distinguished.
 func (s *Snapshot) Away(p *provisionrv1.Pool, beside string) int {
 	away, known := 0, s.FeatureLevel() >= LevelProven
 	for slot := range s.SlotsOf(p.GetMetadata().GetName()) {

@@ -16,8 +16,8 @@ func (s *Snapshot) Secret(name string) *provisionrv1.Secret {
 	return nil
 }
 
-// LastSecret returns the secret, or what is left of one that was deleted: its name and last revision. Machines remember values
-// by name and revision, so that a secret of the same name has to go on counting.
+// LastSecret returns the secret or, if it was deleted, its tombstone (name and last revision). Machines cache values by name and
+// revision, so a new secret of the same name must continue the numbering.
 func (s *Snapshot) LastSecret(name string) *provisionrv1.Secret {
 	return get[*provisionrv1.Secret](s, TableSecrets, key(name))
 }
@@ -27,7 +27,7 @@ func (s *Snapshot) Secrets() iter.Seq[*provisionrv1.Secret] {
 	return s.secrets(false)
 }
 
-// DeletedSecrets yields what is left of secrets that were deleted, by name.
+// DeletedSecrets yields the tombstones of deleted secrets, by name.
 func (s *Snapshot) DeletedSecrets() iter.Seq[*provisionrv1.Secret] {
 	return s.secrets(true)
 }

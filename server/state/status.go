@@ -35,9 +35,9 @@ func Proven(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	return status.GetProvenGeneration() == generation
 }
 
-// PoolStatus derives what is known of a pool from its machines. A machine counts as ready when the pool's present generation
-// is [Proven] on it. Heirs count as machines, but neither for nor against what the pool is: they serve nobody yet. What they
-// wait for is told.
+// PoolStatus derives a pool's status from its machines. A machine counts as ready when the pool's present generation is [Proven] on it.
+// Heirs count as machines, but do not affect the pool's condition because they are not in service yet. The status reports why they
+// wait.
 func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 	c := census{heirs: map[string]bool{}}
 	name := p.GetMetadata().GetName()
@@ -145,7 +145,7 @@ func (c *census) count(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machin
 	}
 }
 
-// tell keeps the first thing that holds the pool up.
+// tell records the first reason that the pool is delayed.
 func (c *census) tell(what string) {
 	if c.delay == "" {
 		c.delay = "; " + what
@@ -160,5 +160,5 @@ func Sentence(err *errs.Error) string {
 	return err.Message + ": " + err.Hint
 }
 
-// Waiting begins the reason of a machine that cannot go on for a cause outside: its pool's status tells it.
+// Waiting prefixes the reason of a machine blocked by an external cause. The pool's status repeats that reason.
 const Waiting = "waiting: "

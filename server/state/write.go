@@ -24,7 +24,7 @@ func (tx *Tx) Put(row any) {
 			tx.err = errors.Join(tx.err, err)
 			return
 		}
-		// Who looks whether they are others sees at once that they are not.
+		// Reuse identical records, so that a pointer comparison shows they are unchanged.
 		if present := tx.Records(packed.GetMetadata().GetName()); present != nil && packed.Records != nil && bytes.Equal(present.wire, packed.Records.wire) {
 			packed.Records = present
 		}
@@ -148,8 +148,8 @@ func (tx *Tx) RememberRequest(a *raftlogv1.AppliedRequest) {
 	tx.putMeta(m)
 }
 
-// ClaimName registers a name; it returns who has it already, or nil where the claim succeeded or was the owner's before. The
-// name of a static record is only looked up: its zone's row has it, once it is put.
+// ClaimName registers a name. It returns the conflicting owner, or nil if the name was free or already belonged to this owner. A static
+// record's name is only checked: storing its zone's row registers it.
 func (tx *Tx) ClaimName(n NameOwner) *NameOwner {
 	if held := tx.NameOwner(n.Zone, n.Name); held != nil {
 		if *held == n {

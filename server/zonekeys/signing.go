@@ -191,8 +191,8 @@ func (k *Keeper) await(ctx context.Context, changed <-chan struct{}, sealed *raf
 	}
 }
 
-// onlineKeys are all keys as soon as one zone is signed online: which reverse zones there are changes with networks. One zone
-// whose keys cannot be opened does not keep the others' away: it is one of the failed then, which are told of once.
+// onlineKeys returns all keys if any zone is signed online, because the set of reverse zones changes with the networks. A zone whose
+// keys cannot be decrypted does not affect the others: it is added to failed and reported once.
 func (k *Keeper) onlineKeys(s *state.Snapshot, failed map[string]bool) []dnssec.KeyState {
 	before := maps.Clone(failed)
 	clear(failed)

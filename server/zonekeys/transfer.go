@@ -24,7 +24,7 @@ type policy struct {
 }
 
 // Policy says who may have copies of a zone now: what its object says, or for a reverse zone the default zone's. A key that
-// cannot be used is left out, and told of once.
+// cannot be used is left out, and reported once.
 func (k *Keeper) Policy(origin string) transfer.Policy {
 	s := k.cfg.State.Read()
 	z := zoneOf(s, plain(origin))

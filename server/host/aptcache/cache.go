@@ -197,7 +197,7 @@ func (c *Cache) fetch(ctx context.Context, cancel context.CancelCauseFunc, f *fe
 	return os.Rename(temp.Name(), filepath.Join(c.config.Dir, name))
 }
 
-// progress is told how much was written.
+// progress is called with the number of bytes written.
 type progress func(n int)
 
 func (p progress) Write(data []byte) (int, error) {
@@ -248,7 +248,7 @@ func copyHeaders(to, from http.Header, names []string) {
 	}
 }
 
-// reason is the innermost part of an error of the HTTP client, without the URL that the client knows.
+// reason is the innermost part of an error of the HTTP client, without the URL that the client already has.
 func reason(err error) string {
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err

@@ -1,3 +1,3 @@
 // Package cgroup keeps the processes of a machine in a cgroup2 directory of its own, on pure cgroup2 hosts and hybrid ones,
-// so that it has limits and can be ended wholly, whatever its processes did.
+// so that they can be limited and all killed, whatever they have done.
 package cgroup

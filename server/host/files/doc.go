@@ -1,3 +1,3 @@
-// Package files writes files that are old or new but never half, locks files between goroutines and processes, and reads
-// the end of files that others write.
+// Package files provides atomic file writes, file locks that work across goroutines and processes, and reading the tail of files
+// written by others.
 package files

@@ -1,5 +1,5 @@
 // Package machines keeps a directory for each machine of a host's provider.
 //
-// The directory appears whole, with the launch request in it, before anything else is made for the machine, and goes last:
-// whatever has crashed, a machine is listed while something of it may be there.
+// The directory is created atomically, containing the launch request, before any other resource of the machine, and is removed last.
+// Even after a crash, a machine is therefore listed as long as any of its resources may exist.
 package machines

@@ -105,8 +105,8 @@ func (s *Store) Remove(id string) error {
 // buriedLimit bounds how many terminated machines are remembered; the older half is forgotten then.
 const buriedLimit = 4096
 
-// Bury remembers that the machine was terminated: a launch that comes late must not make it anew, for its token may be
-// used up. It comes before anything of the machine is removed.
+// Bury remembers that the machine was terminated: a launch that comes late must not recreate it, because its token may be used up. Call
+// it before anything of the machine is removed.
 func (s *Store) Bury(id string) error {
 	if err := os.WriteFile(filepath.Join(s.gone(), id), nil, 0o600); err != nil {
 		return err

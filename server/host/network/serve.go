@@ -18,8 +18,8 @@ import (
 )
 
 // Serve serves on the gateways of all networks, present and future, until ctx ends: the package proxy and the time.
-// Networks that are recorded are made anew first, so that machines work again after the host lost them. A service that
-// cannot listen is tried again every ten seconds.
+// Networks that are recorded are recreated first, so that machines work again after the host lost them. A service that cannot listen is
+// tried again every ten seconds.
 func (m *Manager) Serve(ctx context.Context, proxy http.Handler) {
 	m.restore(ctx)
 	var services sync.WaitGroup

@@ -1,3 +1,2 @@
-// Package process recognises a process of this host for ever, also after a restart of the server or of the host: by its
-// pid, its start time and the boot that it belongs to.
+// Package process identifies a local process by pid, start time and boot id, which stay unambiguous across server and host restarts.
 package process

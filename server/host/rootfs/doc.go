@@ -2,6 +2,6 @@
 // machines are made from.
 //
 // A root file system is named by the hash of everything that it is made from: the recipe in this package and the host's
-// apt sources. It is built in a directory beside its place and renamed when complete and on disk, so what has the name is
-// whole. Builds of all processes of a host wait for each other. Nothing is ever changed in a finished one.
+// apt sources. It is built in a temporary directory, synced and renamed, so one with its final name is complete. Builds are serialized
+// across all processes on the host. A finished root file system is immutable.
 package rootfs

@@ -31,7 +31,7 @@ type attaching struct {
 	api      *apis
 	request  *provisionrv1.LaunchRequest
 	instance types.Instance
-	// disks are all that any look has shown: one that a later look does not show is not made anew.
+	// disks holds every disk seen in any lookup, so that one missing from a later lookup is not created again.
 	disks map[uint32]keptDisk
 	// grows has the volumes that were to grow, and whether EC2 does it.
 	grows map[string]bool

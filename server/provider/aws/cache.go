@@ -29,7 +29,7 @@ type entry struct {
 	until   time.Time
 }
 
-// cached returns the value of the key, loaded anew when it is older than ttl. Errors are not kept.
+// cached returns the value of the key, reloaded when it is older than ttl. Errors are not kept.
 func cached[T any](ctx context.Context, c *cache, key string, ttl time.Duration, load func(context.Context) (T, error)) (T, error) {
 	c.mu.Lock()
 	e := c.entries[key]

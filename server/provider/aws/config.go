@@ -98,7 +98,7 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 			p.reach(serviceEC2, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 		})
 	}
-	// The environment may name the endpoint as well (AWS_ENDPOINT_URL): the client knows.
+	// The environment may name the endpoint as well (AWS_ENDPOINT_URL), so read it from the client.
 	all := &apis{foreign: foreign(awssdk.ToString(compute().Options().BaseEndpoint))}
 	if arn := p.config.Spec.GetRoleArn(); arn != "" {
 		at := serviceSTS

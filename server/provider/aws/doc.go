@@ -15,17 +15,16 @@
 //   - An instance counts as absent when it is terminated. One that is shutting down is listed as stopped.
 //   - No call is made without the Limiter: a middleware of all clients waits for it. The SDK's retries are off.
 //   - Credentials come from the SDK's default chain at the first call, and never get into an error or a log.
-//   - What EC2's answers say of ownership is looked at here as well: no filter is trusted with what is changed or deleted.
-//   - A volume whose disk is to be kept outlives its machine, and only a person has it deleted. It belongs to the slot and not to
-//     the machine, by its tags provisionr-slot and provisionr-disk, and is attached to one instance at a time.
+//   - Ownership is rechecked in EC2's responses: filters alone never select resources to change or delete.
+//   - A volume whose disk is to be kept outlives its machine, and is deleted only at a user's request. It belongs to the slot and not
+//     to the machine, by its tags provisionr-slot and provisionr-disk, and is attached to one instance at a time.
 //
-// The endpoints may be those of other servers, of which some know less of EC2. Each thing that is done without is logged
-// once:
+// The endpoints may be other servers that implement only part of EC2. Each fallback is logged once:
 //   - Without an endpoint of its own, the Parameter Store is not asked where EC2 is not AWS's, and roles are assumed at EC2's
 //     address. Debian's image is then found by owner and name, or by name alone.
-//   - Where EC2 is not AWS's, each Launch first looks for the machine's instance, for want of trust in client tokens, and a
-//     launch that is refused for its kinds of tags is repeated with those of the instance alone.
-//   - Actions that only add to what is known (notices, offerings, types, regions, key pairs, placement groups, leftovers)
-//     may be missing. That they fail is an error as ever, but for notices.
-//   - What an answer leaves out of an image or a type is no reason against it.
+//   - Where EC2 is not AWS's, each Launch first looks for the machine's instance, because client tokens may be ignored, and a launch
+//     that is refused for its kinds of tags is repeated with those of the instance alone.
+//   - Informational actions (notices, offerings, types, regions, key pairs, placement groups, leftovers) may be missing. Other failures
+//     are still errors, except for notices.
+//   - An image or type is not rejected for attributes that the response omits.
 package aws

@@ -113,8 +113,8 @@ func untaggable(err error) bool {
 	return strings.Contains(text, "taggable") || strings.Contains(text, "tagspecification") || strings.Contains(text, "tag specification")
 }
 
-// launchError maps what RunInstances answers. What the request names and does not exist makes it invalid, but for a group,
-// which may have been made a moment ago and not be seen everywhere yet.
+// launchError classifies a RunInstances error. A reference to a missing resource makes the request invalid, except for a group, which
+// may have just been created and not be visible everywhere yet.
 func (p *Provider) launchError(ctx context.Context, doing string, err error) error {
 	classified := p.classify(ctx, doing, err)
 	code, _ := codeOf(err)

@@ -145,8 +145,8 @@ func slotKeeps(r *provisionrv1.LaunchRequest, i int) bool {
 	return slices.Contains(r.GetKeptDisks(), uint32(i+1))
 }
 
-// blockDevices are the root disk, with what the pool says of it over the image's mapping, and the further disks but for those of
-// the slot.
+// blockDevices returns the root disk, with the pool's settings overriding the image's mapping, and the additional disks except those
+// that belong to the slot.
 func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, error) {
 	choice, h := r.GetChoice(), r.GetHardware()
 	if err := checkDisks(h); err != nil {

@@ -196,7 +196,8 @@ func (p *Provider) newestImage(ctx context.Context, owner, name, goarch string) 
 	return imageOf(*newest), nil
 }
 
-// ownedBy reports whether an image is of an owner, who is given by account, by alias or as self: EC2 alone knows the others.
+// ownedBy reports whether an image belongs to owner. Only account ids are compared: an alias or "self", which only EC2 can resolve,
+// always matches.
 func ownedBy(i types.Image, owner string) bool {
 	account := len(owner) > 0 && strings.Trim(owner, "0123456789") == ""
 	return !account || awssdk.ToString(i.OwnerId) == owner

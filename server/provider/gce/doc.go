@@ -1,10 +1,10 @@
 // Package gce is the provider of Google Compute Engine: one region of one project, through the vendor's own client library.
 //
 // Idempotency. A launch is instances.insert with a request id made from cluster, machine id and attempt, and with a name
-// made from the machine id. The request id has the API replay the first request's operation, its failure too; the name is
-// refused a second time within a zone even where the API has forgotten the request id. The outcome is that of the
-// operation, which is waited for: stock-outs and quotas show in it only. NoCapacity, QuotaExceeded and Invalid are
-// returned after a look that found no such instance.
+// made from the machine id. The request id makes the API replay the first request's operation, its failure too; the name is refused a
+// second time within a zone even where the API has forgotten the request id. The outcome is that of the operation, which is waited for:
+// stock-outs and quotas show in it only. NoCapacity, QuotaExceeded and Invalid are returned only after a lookup has found no such
+// instance.
 //
 // instances.bulkInsert is not used. Its instances share their metadata: perInstanceProperties has a host name only
 // (discovery document, schema BulkInsertInstanceResourcePerInstanceProperties), and each machine's user-data holds its own
@@ -18,16 +18,15 @@
 // come with rules that allow (as default-allow-ssh). Rules have no labels: their descriptions say cluster, region and pool.
 // Rules that a person made at priority 1000 or above for other targets, or for all, still count: they are that person's own.
 //
-// Absence. Lists that name unreachable zones of the region or carry any warning but an empty page are errors. After an
-// uncertain launch there is no trust in a list: names are looked up in every zone.
+// Absence. Lists that name unreachable zones of the region or carry any warning but an empty page are errors. After an uncertain launch
+// lists are not trusted: names are looked up in every zone.
 //
 // Every call waits for the limiter in a RoundTripper of its own, below which are only the credentials. Nothing is retried
 // here but waiting for an operation.
 //
-// The endpoint may be that of another server, which knows less of the API. Each thing that is done without is logged once:
-// operations are asked for where they cannot be waited for, zones are listed one by one where there are no aggregated lists,
-// firewall rules are deleted and made anew where they cannot be patched, image families are looked up in the list of images;
-// the region, its quotas and disk types are not checked where the server does not tell. Filters are not trusted: labels are
-// looked at here. Where request ids are not heeded, names still keep launches apart, but a late launch may make again what
-// was terminated.
+// The endpoint may be another server that implements only part of the API. Each fallback is logged once: operations are polled if
+// waiting is unsupported, zones are listed one by one without aggregated lists, firewall rules are recreated if they cannot be patched,
+// and image families are looked up in the image list; the region, its quotas and disk types are not checked if the server does not
+// report them. Labels are checked here rather than trusting filters. If request ids are ignored, names still prevent duplicate
+// launches, but a late launch may recreate a terminated machine.
 package gce

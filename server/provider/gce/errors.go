@@ -117,7 +117,8 @@ func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 	return true
 }
 
-// absent says that exactly the resource of that name does not exist: not its zone or project, whose absence is told alike.
+// absent reports whether exactly the resource of that name does not exist: not its zone or project, whose absence is reported the same
+// way.
 func absent(err error, name string) bool {
 	var e *googleapi.Error
 	return saying(err, http.StatusNotFound, "notFound") && errors.As(err, &e) && (strings.Contains(e.Message, name) || !strings.Contains(e.Message, "projects/"))

@@ -143,8 +143,8 @@ func (p *Provider) deleteIn(ctx context.Context, home, pool string) error {
 }
 
 // homes are the projects that may have rules for this project's machines: those of a network are in the network's own project, which for
-// a shared one is the host project (https://cloud.google.com/vpc/docs/shared-vpc). Who may not ask which that is knows those that it has
-// used.
+// a shared one is the host project (https://cloud.google.com/vpc/docs/shared-vpc). Without permission to look it up, only host projects
+// already used are included.
 func (p *Provider) homes(ctx context.Context) ([]string, error) {
 	api, err := p.api(ctx)
 	if err != nil {

@@ -174,8 +174,8 @@ func scheduling(c *provisionrv1.Choice) *compute.Scheduling {
 	return &compute.Scheduling{ProvisioningModel: "SPOT", InstanceTerminationAction: "DELETE", AutomaticRestart: &never, OnHostMaintenance: "TERMINATE"}
 }
 
-// disks are the root disk from the image, then the others, in order: new, but for those that the slot has. All are encrypted at rest by the API itself
-// (https://cloud.google.com/compute/docs/disks/disk-encryption), so that Disk.encrypted alone asks for nothing more.
+// disks are the root disk from the image, then the others, in order: new, except those that the slot has. All are encrypted at rest by
+// the API itself (https://cloud.google.com/compute/docs/disks/disk-encryption), so that Disk.encrypted alone asks for nothing more.
 func disks(r *provisionrv1.LaunchRequest, sources map[int]string) []*compute.AttachedDisk {
 	root := disk(r, r.GetHardware().GetRootDisk(), 0)
 	root.Boot, root.InitializeParams.SourceImage = true, r.GetChoice().GetImage()

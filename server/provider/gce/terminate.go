@@ -107,7 +107,7 @@ func (p *Provider) instancesOf(ctx context.Context, api *compute.Service, machin
 	return all, nil
 }
 
-// deleteAll deletes instances beside each other, but for that with the provider id keep.
+// deleteAll deletes instances concurrently, except the one with the provider id keep.
 func (p *Provider) deleteAll(ctx context.Context, api *compute.Service, all map[string]*compute.Instance, keep string) error {
 	var wait sync.WaitGroup
 	var mu sync.Mutex

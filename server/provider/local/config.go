@@ -31,9 +31,8 @@ type Provider struct {
 
 var _ provider.Provider = (*Provider)(nil)
 
-// New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host but for
-// making the directories. It fails when not run by root. A host without sources of the Debian archive is found by Prepare
-// and Launch.
+// New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host except for creating
+// the directories. It fails when not run by root. A host without sources of the Debian archive is found by Prepare and Launch.
 func New(config Config) (*Provider, error) {
 	if os.Geteuid() != 0 {
 		return nil, errs.New(errs.Denied, "cannot use the local provider: not root").

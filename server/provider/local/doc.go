@@ -19,6 +19,6 @@
 //     off, or whose init was killed, is Stopped until it is terminated.
 //   - A machine needs no process of the server, and neither cgroup is below the server's. Another Provider on the same DataDir
 //     adopts it by reading the directory. Run starts machines again that were running when the host, or their keeper, ended.
-//   - The disk of a machine waits for no write: what it wrote last before its host crashed may be missing.
-//   - Terminate and Cleanup remove what is there and succeed when nothing is: they repair every half state.
+//   - Disk writes are not synced: a machine's latest writes may be lost if the host crashes.
+//   - Terminate and Cleanup are idempotent and clean up any partial state.
 package local

@@ -20,9 +20,9 @@ func (p *Provider) rootfs(ctx context.Context, release rootfs.Release) (string, 
 }
 
 // Run serves on the gateways of all networks, present and future, until ctx ends: the package proxy and the time. Networks
-// that it finds in DataDir are made anew first, and machines that were running are started again: all is there after the
-// host has booted. A service that cannot listen is tried again every ten seconds. Run also builds the root file system when
-// there is none, for a Launch may have less time than that takes.
+// that it finds in DataDir are recreated first, and machines that were running are started again: this restores everything after the
+// host has booted. A service that cannot listen is tried again every ten seconds. Run also builds the root file system when there is
+// none, because a Launch may have less time than that takes.
 func (p *Provider) Run(ctx context.Context) error {
 	proxy, err := p.archive.Proxy()
 	if err != nil {

@@ -1,6 +1,6 @@
 // Package openstack launches machines as servers of one project of an OpenStack cloud, through gophercloud.
 //
-// What is made carries the cluster and the machine where a search can find it, from its creation on:
+// Resources are marked with their cluster and machine in searchable fields from creation:
 //
 //	server            metadata and tags provisionr-cluster, -machine, -pool, -slot; the pool's labels; named SLOT-MACHINE[-ATTEMPT]
 //	port              named pv-MACHINE, described as provisionr-cluster=CLUSTER; tagged like the server
@@ -11,16 +11,16 @@
 //
 // Invariants:
 //   - Nova has no idempotency token. Neutron is asked first for a port with the machine's address, which it makes only once;
-//     who made it creates the server. A port that is found without a server is taken over by a conditional update, and only
-//     when no request of an earlier launch can be under way any more. Duplicates by metadata are all listed, for Prune.
+//     the caller that created the port creates the server. A port that is found without a server is taken over by a conditional update,
+//     and only when no request of an earlier launch can be under way any more. Duplicates by metadata are all listed, for Prune.
 //   - Addresses are assigned by Provisionr (a managed network): the network belongs to the project, and its cidr should be
 //     apart from the subnet's allocation pools. Without an address the claim is a hardware address.
-//   - A refusal of a launch (no capacity, quota, invalid) leaves nothing, or it is not returned as one. A server that never
-//     found a host is deleted again.
-//   - A launch that has begun to change something outlives its caller by some seconds: what was sent cannot be unsent.
+//   - A launch is reported as refused (no capacity, quota, invalid) only if it left no resources. A server that never found a host is
+//     deleted again.
+//   - A launch that has begun to change something outlives its caller by some seconds: sent requests cannot be withdrawn.
 //   - A launch of a machine and attempt whose server was deleted is refused while Nova remembers it, 24 hours at most.
-//   - Absent is what Nova and Neutron both do not have: a server that a list leaves out, as one of a cell that does not
-//     answer, is found by its port, and an error then makes the whole list one.
+//   - A machine is absent only if neither Nova nor Neutron has it. A server missing from a list, for example because its cell is down,
+//     is found through its port; if that lookup fails, the whole list fails.
 //   - Every call waits for the limiter, in the HTTP transport. Nothing is retried but a call whose token had expired, once.
 //   - Credentials are read at the first call, from clouds.yaml and secure.yaml or the OS_ variables.
 //

@@ -12,8 +12,7 @@ import (
 type Config struct {
 	// Name of the kind of provider, as aws: errors about credentials must hold it. Required for the cases about them.
 	Name string
-	// New returns a provider for a cluster, made anew as after a restart: all of one cluster see the same machines.
-	// Required.
+	// New returns a fresh provider for a cluster, as after a restart: all providers of one cluster see the same machines. Required.
 	New func(t *testing.T, cluster string) provider.Provider
 	// Network of the machines. Default: 10.88.0.0/24, managed.
 	Network *provisionrv1.Network

@@ -4,5 +4,5 @@
 // duplicates, leftovers, what was sent. A case whose controls a provider's test cannot give, or that a provider cannot pass,
 // must be named in Config.Without with the reason, so that nothing is left out in silence.
 //
-// [Cloud] is a simulated cloud for tests of what stands on providers.
+// [Cloud] is a simulated cloud for testing code that uses providers.
 package providertest

@@ -15,7 +15,7 @@ import (
 // maxCalls bounds the calls of the API for one call of the provider.
 const maxCalls = 100
 
-// lostLaunch: the launch has acted and nobody knows.
+// lostLaunch tests a launch that takes effect but whose response is lost.
 func (r *run) lostLaunch(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	r.Cloud.LoseResponse(t, LaunchOp)

@@ -29,7 +29,7 @@ type run struct {
 	made    int
 }
 
-// test is one case: what it needs, and what it does with a provider made anew.
+// test is one case: what it needs, and what it does with a fresh provider.
 type test struct {
 	name Case
 	// possible says that all controls are there.

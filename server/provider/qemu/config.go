@@ -47,8 +47,8 @@ type Provider struct {
 
 var _ provider.Provider = (*Provider)(nil)
 
-// New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host but for
-// making the directories. It fails when not run by root. That the host lacks QEMU is found by Resolve and Launch.
+// New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host except for creating
+// the directories. It fails when not run by root. Resolve and Launch detect missing QEMU.
 func New(config Config) (*Provider, error) {
 	if os.Geteuid() != 0 {
 		return nil, errs.New(errs.Denied, "cannot use the qemu provider: not root").
@@ -102,8 +102,9 @@ func (p *Provider) Prepare(ctx context.Context) (string, error) {
 const trimInterval = 10 * time.Second
 
 // Run serves on the gateways of all networks, present and future, until ctx ends: the package proxy and the time. Networks
-// that it finds in DataDir are made anew first, and machines that were there when the host ended are started again. It bounds the
-// machines' console logs. It also builds the distribution's image when there is none, for a Launch may have less time than that takes.
+// that it finds in DataDir are recreated first, and machines that existed when the host went down are started again. It bounds the
+// machines' console logs. It also builds the distribution's image when there is none, because a Launch may have less time than that
+// takes.
 func (p *Provider) Run(ctx context.Context) error {
 	proxy, err := p.archive.Proxy()
 	if err != nil {

@@ -17,15 +17,15 @@
 //
 // Invariants:
 //   - A machine is a directory in machines/: launched once per id, listed while the directory exists, whatever has crashed.
-//   - A machine's first instruction runs after vm.json is on disk. Before that it can be made anew; after that never: it
-//     runs, or it is Stopped until it is terminated. So no token is ever used twice by our doing.
-//   - Run starts machines again, with their disks, that were there when the host ended. What they had synced is there.
+//   - A machine's first instruction runs after vm.json is on disk. Before that it can be recreated; after that never: it runs, or it is
+//     Stopped until it is terminated. So the provider never reuses a token.
+//   - Run restarts, with their disks, the machines that existed when the host went down. Synced data is preserved.
 //   - A machine is alive if the very process of vm.json is, in the machine's own cgroup: a pid that was given to another
 //     program counts for nothing. Terminate kills the cgroup, never a pid.
 //   - QEMU needs no process of the server, and its cgroup is not below the server's. Another Provider on the same DataDir
 //     adopts it by reading the directory.
-//   - QEMU opens its files as root and then is a user of the machine's own, for ever, who owns nothing on the host.
-//   - Terminate and Cleanup remove what is there and succeed when nothing is: they repair every half state.
+//   - QEMU opens its files as root, then permanently drops to a per-machine user that owns nothing on the host.
+//   - Terminate and Cleanup are idempotent and clean up any partial state.
 //
 // KVM is used where the processor has it and the distribution's kernel starts with it; all else is emulated (TCG), which
 // takes about a minute to boot.

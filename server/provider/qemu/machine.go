@@ -19,7 +19,7 @@ const recordFile = "vm.json"
 // record is the content of vm.json.
 type record struct {
 	Process process.Process
-	// Started says that the machine was told to run. It may do so without.
+	// Started records that QEMU was instructed to run the machine. The machine may be running even if it is false.
 	Started bool
 	// Machine is what the process emulates. Releases that did not start machines again left it out.
 	Machine machine
@@ -29,9 +29,9 @@ type record struct {
 type stage int
 
 const (
-	// absent: nothing has run, or nothing that matters: it can be made anew.
+	// absent: nothing has run, or nothing that matters: the machine can be recreated.
 	absent stage = iota
-	// paused: QEMU is there and recorded, and may not have been told to run.
+	// paused: QEMU exists and is recorded, but may not have been instructed to run.
 	paused
 	// started: the machine runs.
 	started

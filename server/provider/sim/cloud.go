@@ -80,7 +80,7 @@ type limit struct {
 	max int
 }
 
-// Machine is what a machine knows of itself when it boots.
+// Machine is the information available to a machine at boot.
 type Machine struct {
 	Request  *provisionrv1.LaunchRequest
 	UserData []byte

@@ -1,4 +1,4 @@
-// Package sim is a cloud in the memory of this process: the stage for scale and fault tests. It runs nobody's work.
+// Package sim is an in-memory cloud for scale and fault tests. It runs no real workloads.
 //
 // A [Cloud] is an account: an API with token buckets, latency and eventual consistency, room and quotas, machine types at
 // prices that move, spot capacity that is taken back, and firewall groups. It breaks as real ones do: calls fail before
@@ -7,5 +7,5 @@
 // can be repeated whatever order the scheduler chooses. The zero Cloud is instant, endless and faultless.
 //
 // A [Provider] reaches it as providers of real clouds do: by single calls, each of which waits for the account's limiter.
-// Machines come to life by Config.Boot, as this package knows nothing of agents; without it they are just listed.
+// Config.Boot starts the machines, since this package does not depend on agents; without it they are only listed.
 package sim

@@ -1,11 +1,11 @@
-// Package static has the machines that exist already: bare metal, another tool's, a person's own. It launches and deletes
-// nothing; a person runs one line on the machine (`provisionr machine adopt`), and its agent joins as any other.
+// Package static is the provider for existing machines: bare metal, another tool's, a person's own. It launches and deletes nothing; a
+// person runs one line on the machine (`provisionr machine adopt`), and its agent joins as any other.
 //
-// The machines' records are the truth about what there is, for there is nobody else to ask:
+// The machine records are the source of truth, since there is no API to query:
 //
 //   - A machine exists from the commit of its launch request until its record is terminating: then its agent is refused, by
 //     the servers, for ever. What runs on the machine stays as it is: Provisionr lets go of it.
-//   - An instance is Starting until its agent has had a session, and Running from then on. That it runs is not known: a
+//   - An instance is Starting until its agent has had a session, and Running from then on. Its actual state cannot be observed: a
 //     silent agent is judged by the pool's safety.silentAfter alone.
 //   - A launch never fails for a machine that is to exist, and it is over when it returns: nothing settles.
 //

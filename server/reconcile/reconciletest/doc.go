@@ -1,8 +1,8 @@
-// Package reconciletest runs the real control loop in a world of its own, in virtual time, over any providers.
+// Package reconciletest runs the real control loop in a simulated cluster, in virtual time, over any providers.
 //
 // A [World] is a cluster in one process: the real state machine and store, servers that lead one after the other and may be
-// killed or deposed at any point, the machines' agents, and whatever providers a test gives it. It belongs into a bubble
-// of testing/synctest, which [Run] makes:
+// killed or deposed at any point, the machines' agents, and whatever providers a test gives it. It must run in a testing/synctest
+// bubble, which [Run] makes:
 //
 //	cloud := &providertest.Cloud{}
 //	reconciletest.Run(t, reconciletest.Config{

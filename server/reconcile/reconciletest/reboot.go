@@ -33,7 +33,7 @@ func (w *World) Boots(id string) int {
 	return w.boots[id]
 }
 
-// Ask implements reconcile.Agents for every server: it knows reboots and checks.
+// Ask implements reconcile.Agents for every server: it supports reboots and checks.
 func (w *World) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	if connected, _ := w.Connected(); !connected[id] {
 		return nil, errs.New(errs.Unavailable, "machine %s has no session", id)

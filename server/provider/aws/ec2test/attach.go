@@ -120,7 +120,7 @@ type xmlModification struct {
 // maxGrowths is how often a volume may change within 24 hours ("Request Amazon EBS volume modifications", Amazon EBS User Guide).
 const maxGrowths = 4
 
-// modifyVolume changes the size, which is all that this server knows to change.
+// modifyVolume changes the size, the only modification this server supports.
 func modifyVolume(c *call, in *modifyVolumeIn) (any, *apiError) {
 	v, refused := c.volume(in.VolumeId)
 	if refused != nil {

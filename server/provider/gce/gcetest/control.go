@@ -27,7 +27,7 @@ type Answer struct {
 	Status  int
 	Reason  string
 	Message string
-	// RetryAfter is told in a header of that name, in whole seconds, if it is more than zero.
+	// RetryAfter is sent in a header of that name, in whole seconds, if it is more than zero.
 	RetryAfter time.Duration
 }
 

@@ -32,7 +32,7 @@ func (i *instance) entry() entry {
 	return entry{"zones/" + i.zone, i.body}
 }
 
-// set changes an instance, whose JSON is made anew then.
+// set changes an instance, whose JSON is then regenerated.
 func (i *instance) set(change func(*compute.Instance)) {
 	change(i.Instance)
 	i.body = nil

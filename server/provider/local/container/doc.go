@@ -4,7 +4,7 @@
 // have many. [Start] runs the keeper in a private mount namespace of the host; it mounts the machine's root and runs the
 // inner helper in new user, mount, UTS, IPC, PID and network namespaces; the inner helper mounts what root in that user
 // namespace may mount, drops capabilities, makes a cgroup namespace and becomes /sbin/init. The keeper stays, as the parent
-// that reboot(2) tells how init ends, and starts the inner helper again for a reboot.
+// that sees a reboot(2) in init's exit status, and starts the inner helper again for a reboot.
 //
 // Invariants:
 //   - Root inside is an unprivileged user of the host: every machine has its own user namespace and its own range of 65,536
@@ -17,5 +17,5 @@
 //   - Nothing of the machine is mounted in the host's mount namespace, and of the host's in the keeper's only /proc, /sys
 //     and libraries. When the keeper and its machine are gone, so are their mounts.
 //   - The helpers need nothing of the server after their specification was written: a server killed at any instruction
-//     leaves a machine that runs and is recorded, or a half that the record names and a later call removes.
+//     leaves either a running, recorded machine or a partial one that is recorded and that a later call removes.
 package container

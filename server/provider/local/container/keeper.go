@@ -172,7 +172,8 @@ func (k *keeper) keep(init *innerProcess) error {
 	}
 }
 
-// delegate makes the cgroup of the machine's processes anew, without what an earlier boot left and set, for root inside.
+// delegate recreates the cgroup of the machine's processes, discarding any state of an earlier boot, and delegates it to the
+// container's root.
 func (k *keeper) delegate() (*os.File, error) {
 	if err := k.sweep(Payload); err != nil {
 		return nil, err
