@@ -95,6 +95,7 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	if s == nil {
 		return true
 	}
+	first := p.last()
 	var own, peers []*agentv1.Proof
 	var both sync.WaitGroup
 	both.Go(func() { own = p.prover.Own(ctx, s) })
@@ -103,6 +104,8 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	if ctx.Err() != nil {
 		return false // cut short: it says nothing about the machine
 	}
+	// The machine may have got its turn meanwhile, so a proof may have seen either run.
+	asBefore(own, first)
 	asBefore(own, p.last())
 	return p.publish(&p.proven, set{append(own, peers...), at}, all)
 }

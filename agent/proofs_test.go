@@ -64,3 +64,26 @@ func TestProofsAreTriedAgain(t *testing.T) {
 		})
 	}
 }
+
+// overtaken finds a file that waits for its turn. The turn is over by the time it has looked at the peers.
+type overtaken struct{ run *converge.Run }
+
+func (*overtaken) Own(context.Context, *desired.State) []*agentv1.Proof {
+	return []*agentv1.Proof{{Assumption: "files", State: agentv1.ProofState_PROOF_STATE_FAILED}}
+}
+
+func (p *overtaken) Peers(context.Context, *desired.State) []*agentv1.Proof {
+	p.run = &converge.Run{}
+	return nil
+}
+
+func TestTurnDuringProofsIsNoFailure(t *testing.T) {
+	prover := &overtaken{&converge.Run{Outcomes: []converge.Outcome{{Resource: "file//etc/db.conf", Err: converge.ErrTurn}}}}
+	p := newProofs(prover, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+	p.last = func() *converge.Run { return prover.run }
+	p.done = func([]*agentv1.Proof, bool, []byte) {}
+	p.state.Store(&desired.State{})
+	if !p.prove(t.Context(), false) {
+		t.Errorf("a file that only waited for its turn fails its proof: %v", p.proven.proofs)
+	}
+}
