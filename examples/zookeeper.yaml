@@ -67,25 +67,26 @@ spec:
   aliases: [zookeeper]
 
   # Healthy means that every server answers and exactly one leads. This is checked before and after each machine's turn.
+  # Ask with printf: ZooKeeper leaves echo's newline unread and resets the connection, which sometimes loses the answer.
   checks:
     - name: serves
-      command: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep Mode:"]
+      command: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep Mode:"]
       retries: 10
     - name: leader
-      command: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep Mode:"]
+      command: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep Mode:"]
       expect: leader
       on: one
 
   # The leader restarts last, so there is only one election. Members are added and removed one at a time to keep the quorum. A departing
   # leader steps down first, because the others will not follow a server that their configuration no longer lists.
   rollout:
-    last: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
+    last: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
     membersAtOnce: 1
     beforeLeaving:
       - sh
       - -c
       - |
-        mode() { echo srvr | nc -w 2 localhost 2181 | grep "Mode: $1"; }
+        mode() { printf srvr | nc -w 2 localhost 2181 | grep "Mode: $1"; }
         mode leader || exit 0
         systemctl restart zookeeper
         until mode follower; do sleep 1; done

@@ -15,14 +15,14 @@ spec:
         check:
           name: all-followers-synced
           # Passes only on the leader, and only while all followers are in sync.
-          command: [sh, -c, "echo mntr | nc -w 2 localhost 2181 | awk '/^zk_synced_followers\\t/{s=$2} /^zk_quorum_size\\t/{q=$2} END{exit !(q && s == q-1)}'"]
+          command: [sh, -c, "printf mntr | nc -w 2 localhost 2181 | awk '/^zk_synced_followers\\t/{s=$2} /^zk_quorum_size\\t/{q=$2} END{exit !(q && s == q-1)}'"]
           on: any
       timeout: 2m
     - name: restart
       machines:
         pool: "{{ .Params.pool }}"
         waves: ["1"]
-        last: [sh, -c, "echo srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
+        last: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
         steps:
           - run: [systemctl, restart, zookeeper]
           - wait: *whole

@@ -35,7 +35,7 @@ func newExec(o *options) *cobra.Command {
 No shell is involved: use "sh -c" for one. With several machines each line begins with its machine. The exit code is
 the worst one of all; 255 where the command could not be run.`,
 		Example: `  provisionr exec zk-1 -- systemctl status zookeeper
-  provisionr exec pool/zk -- sh -c 'echo srvr | nc localhost 2181'`,
+  provisionr exec pool/zk -- sh -c 'printf srvr | nc localhost 2181'`,
 		Args: cobra.MinimumNArgs(2),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			command := remoteCommand(args)
