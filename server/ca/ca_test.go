@@ -267,6 +267,17 @@ func TestRotation(t *testing.T) {
 	}
 }
 
+func TestServersKeepTheirAuthorityWhenTheClockIsBehind(t *testing.T) {
+	c, _ := newCluster(t)
+	ca := c.cas["a"]
+	first := ca.Roots()[0]
+	c.now = now.Add(-time.Second)
+	c.apply(t, must[[]*raftlogv1.Command](t)(ca.Rotate(now.Add(24*time.Hour)))...)
+	if _, signer, err := ca.active(ca.config.State(), pki.Server); err != nil || !signer.Equal(first) {
+		t.Errorf("servers are certified by an authority that no client trusts yet: %v", err)
+	}
+}
+
 // After any prefix of an eviction's commands the remaining members work, and calling it again completes it.
 func TestEvict(t *testing.T) {
 	count := 1

@@ -20,7 +20,17 @@ func (a *CA) Rotate(until time.Time) ([]*raftlogv1.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	authority, err := pki.NewAuthority(records.Cluster().GetId(), a.config.Now())
+	_, newest, err := a.active(records, pki.User)
+	if err != nil {
+		return nil, err
+	}
+	// Authorities are ordered by their dates, in whole seconds. If the new one passed for the oldest, servers would use it before any
+	// client trusts it.
+	created := a.config.Now()
+	if earliest := newest.NotBefore.Add(pki.Backdate + time.Second); created.Before(earliest) {
+		created = earliest
+	}
+	authority, err := pki.NewAuthority(records.Cluster().GetId(), created)
 	if err != nil {
 		return nil, err
 	}
