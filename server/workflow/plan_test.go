@@ -143,7 +143,7 @@ func TestHistoryDropsTheRunThatEndedFirst(t *testing.T) {
 	inWorld(t, 0, func(w *world) {
 		w.launch(`{name: a, wait: {for: 1m}}`)
 		time.Sleep(time.Second)
-		fillHistory(t, w.Store(), state.MaxEndedRuns, 1)
+		w.Edit(func(s *state.Store) { fillHistory(t, s, state.MaxEndedRuns, 1) })
 		w.reaches(runstate.Succeeded, "")
 		w.must(w.start("flow", nil))
 		time.Sleep(2 * time.Minute)

@@ -72,13 +72,15 @@ func TestEachEventOfALogEntryFiresOnce(t *testing.T) {
 	inWorld(t, 0, func(w *world) {
 		w.triggered(`{event: ProofFailed, parameters: {x: POOL}}`, tellX)
 		w.outage()
-		tx := w.Store().Begin()
-		at := &provisionrv1.Version{Incarnation: w.Read().Version().GetIncarnation(), Index: w.Read().Version().GetIndex() + 1}
-		for _, pool := range []string{"a", "b", "c"} {
-			tx.AddEvent(&provisionrv1.Event{Reason: "ProofFailed", Pool: pool}, at)
-		}
-		w.must(tx.Commit())
-		w.Store().Publish()
+		w.Edit(func(s *state.Store) {
+			tx := s.Begin()
+			at := &provisionrv1.Version{Incarnation: w.Read().Version().GetIncarnation(), Index: w.Read().Version().GetIndex() + 1}
+			for _, pool := range []string{"a", "b", "c"} {
+				tx.AddEvent(&provisionrv1.Event{Reason: "ProofFailed", Pool: pool}, at)
+			}
+			w.must(tx.Commit())
+			s.Publish()
+		})
 		w.aroundCommit = func(commit func() error) error { // Each leader dies after its first commit.
 			defer w.killLeader()
 			return commit()

@@ -162,10 +162,8 @@ func onWeb(fields string) string { return "{name: work, machines: {pool: web, " 
 
 // addSecret adds the secret token. Its value is hunter2.
 func (w *world) addSecret() {
-	tx := w.Store().Begin()
-	tx.Put(&provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "token"}})
-	w.must(tx.Commit())
-	w.Store().Publish()
+	secret := &provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "token"}, Revision: 1, Ciphertext: []byte("sealed"), KeyVersion: 1}
+	w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: secret, Uid: "token"}}}))
 }
 
 func (w *world) steer(action string) error {

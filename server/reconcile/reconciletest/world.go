@@ -169,6 +169,13 @@ func (w *World) Do(command *raftlogv1.Command) error { return w.DoAs(nil, comman
 // Store returns the state store, for loops that run beside the reconciler.
 func (w *World) Store() *state.Store { return w.store }
 
+// Edit lets a test write to the store directly while no command is being applied.
+func (w *World) Edit(edit func(*state.Store)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	edit(w.Store())
+}
+
 // DoAs is Do on behalf of a caller.
 func (w *World) DoAs(caller *provisionrv1.Caller, command *raftlogv1.Command) error {
 	w.mu.Lock()
