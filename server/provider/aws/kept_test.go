@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -117,8 +118,10 @@ func TestUnnumberedDisks(t *testing.T) {
 }
 
 // TestKeptDiskLag: reads that lag have no disk made or given away twice.
-func TestKeptDiskLag(t *testing.T) {
-	c := startCloud(t, ec2test.Config{Seed: 6, Lag: 100 * time.Millisecond, BootTime: 50 * time.Millisecond, VolumeTime: 50 * time.Millisecond})
+func TestKeptDiskLag(t *testing.T) { synctest.Test(t, testKeptDiskLag) }
+
+func testKeptDiskLag(t *testing.T) {
+	c := startVirtualCloud(t, ec2test.Config{Seed: 6, Lag: 100 * time.Millisecond, BootTime: 50 * time.Millisecond, VolumeTime: 50 * time.Millisecond})
 	p := c.provider(t, "c1", nil)
 	hardware := &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 5}, {SizeGib: 10, Keep: true}, {SizeGib: 10, Keep: true}}}
 	offer, err := p.Resolve(t.Context(), &provisionrv1.Wish{Os: debian(), Hardware: hardware})

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -32,8 +33,10 @@ func again(ctx context.Context, call func() error) error {
 
 // TestLag: with reads that see the world of some moment ago, each another one, the process that launches never misses what
 // it has launched, and what it has ended ends.
-func TestLag(t *testing.T) {
-	c := startCloud(t, ec2test.Config{Seed: 3, Lag: 200 * time.Millisecond, ShortPages: true})
+func TestLag(t *testing.T) { synctest.Test(t, testLag) }
+
+func testLag(t *testing.T) {
+	c := startVirtualCloud(t, ec2test.Config{Seed: 3, Lag: 200 * time.Millisecond, ShortPages: true})
 	p := c.provider(t, "c1", nil)
 	rules := []provider.FirewallRule{
 		{Protocol: "tcp", First: 22, Last: 22, From: netip.MustParsePrefix("10.0.0.0/8")},
@@ -65,7 +68,11 @@ func TestLag(t *testing.T) {
 			MachineId: fmt.Sprintf("m-%016d", n), ClusterId: "c1", Attempt: 1, Pool: "zk", Slot: fmt.Sprintf("zk-%d", n+1), Choice: proto.CloneOf(choice),
 		}}
 		for range 2 {
-			i, err := p.Launch(t.Context(), request)
+			var i provider.Instance
+			err := again(t.Context(), func() (err error) { // the new group may not be visible yet
+				i, err = p.Launch(t.Context(), request)
+				return err
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
