@@ -948,6 +948,8 @@ const (
 	MachineService_RebootMachine_FullMethodName  = "/provisionr.v1.MachineService/RebootMachine"
 	MachineService_ReplaceMachine_FullMethodName = "/provisionr.v1.MachineService/ReplaceMachine"
 	MachineService_RemoveMachine_FullMethodName  = "/provisionr.v1.MachineService/RemoveMachine"
+	MachineService_ExplainMachine_FullMethodName = "/provisionr.v1.MachineService/ExplainMachine"
+	MachineService_GetUserData_FullMethodName    = "/provisionr.v1.MachineService/GetUserData"
 	MachineService_GetConsole_FullMethodName     = "/provisionr.v1.MachineService/GetConsole"
 )
 
@@ -975,6 +977,12 @@ type MachineServiceClient interface {
 	ReplaceMachine(ctx context.Context, in *ReplaceMachineRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(ctx context.Context, in *RemoveMachineRequest, opts ...grpc.CallOption) (*RemoveMachineResponse, error)
+	// ExplainMachine tells why a machine exists and how it reached its current state: who asked for it, the request to the
+	// provider, its boot, the changes and workflow tasks that reached it, and its proofs.
+	ExplainMachine(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*MachineExplanation, error)
+	// GetUserData returns the cloud-init user-data of a machine. Its tokens are placeholders, unless the machine belongs to a
+	// static provider, has an address and has not joined yet.
+	GetUserData(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*GetUserDataResponse, error)
 	// GetConsole returns the last 64 KiB of the machine's console output.
 	GetConsole(ctx context.Context, in *GetConsoleRequest, opts ...grpc.CallOption) (*GetConsoleResponse, error)
 }
@@ -1095,6 +1103,26 @@ func (c *machineServiceClient) RemoveMachine(ctx context.Context, in *RemoveMach
 	return out, nil
 }
 
+func (c *machineServiceClient) ExplainMachine(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*MachineExplanation, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MachineExplanation)
+	err := c.cc.Invoke(ctx, MachineService_ExplainMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineServiceClient) GetUserData(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*GetUserDataResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetUserDataResponse)
+	err := c.cc.Invoke(ctx, MachineService_GetUserData_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineServiceClient) GetConsole(ctx context.Context, in *GetConsoleRequest, opts ...grpc.CallOption) (*GetConsoleResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetConsoleResponse)
@@ -1129,6 +1157,12 @@ type MachineServiceServer interface {
 	ReplaceMachine(context.Context, *ReplaceMachineRequest) (*SteerRolloutResponse, error)
 	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error)
+	// ExplainMachine tells why a machine exists and how it reached its current state: who asked for it, the request to the
+	// provider, its boot, the changes and workflow tasks that reached it, and its proofs.
+	ExplainMachine(context.Context, *GetMachineRequest) (*MachineExplanation, error)
+	// GetUserData returns the cloud-init user-data of a machine. Its tokens are placeholders, unless the machine belongs to a
+	// static provider, has an address and has not joined yet.
+	GetUserData(context.Context, *GetMachineRequest) (*GetUserDataResponse, error)
 	// GetConsole returns the last 64 KiB of the machine's console output.
 	GetConsole(context.Context, *GetConsoleRequest) (*GetConsoleResponse, error)
 	mustEmbedUnimplementedMachineServiceServer()
@@ -1167,6 +1201,12 @@ func (UnimplementedMachineServiceServer) ReplaceMachine(context.Context, *Replac
 }
 func (UnimplementedMachineServiceServer) RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) ExplainMachine(context.Context, *GetMachineRequest) (*MachineExplanation, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) GetUserData(context.Context, *GetMachineRequest) (*GetUserDataResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetUserData not implemented")
 }
 func (UnimplementedMachineServiceServer) GetConsole(context.Context, *GetConsoleRequest) (*GetConsoleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetConsole not implemented")
@@ -1340,6 +1380,42 @@ func _MachineService_RemoveMachine_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MachineService_ExplainMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).ExplainMachine(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_ExplainMachine_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).ExplainMachine(ctx, req.(*GetMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MachineService_GetUserData_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).GetUserData(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_GetUserData_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).GetUserData(ctx, req.(*GetMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MachineService_GetConsole_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetConsoleRequest)
 	if err := dec(in); err != nil {
@@ -1392,6 +1468,14 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveMachine",
 			Handler:    _MachineService_RemoveMachine_Handler,
+		},
+		{
+			MethodName: "ExplainMachine",
+			Handler:    _MachineService_ExplainMachine_Handler,
+		},
+		{
+			MethodName: "GetUserData",
+			Handler:    _MachineService_GetUserData_Handler,
 		},
 		{
 			MethodName: "GetConsole",
