@@ -581,7 +581,9 @@ type ApplyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Objects []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	// An idempotency key: a repeated request with the same ID has no further effect. Default: generated.
-	RequestId     string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.
+	Wait          *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -630,10 +632,19 @@ func (x *ApplyRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *ApplyRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
 type ApplyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// The ready machines of the applied pools, if the request set wait.
+	Machines      []*Machine `protobuf:"bytes,10,rep,name=machines,proto3" json:"machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +689,13 @@ func (x *ApplyResponse) GetChanges() []*Change {
 func (x *ApplyResponse) GetVersion() *Version {
 	if x != nil {
 		return x.Version
+	}
+	return nil
+}
+
+func (x *ApplyResponse) GetMachines() []*Machine {
+	if x != nil {
+		return x.Machines
 	}
 	return nil
 }
@@ -929,7 +947,17 @@ type ListPoolsRequest struct {
 	// If set, the call blocks until a pool changes after this log index or the wait expires.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// How long to block. Default and maximum: 60s.
-	Wait          *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example status.state!=ready.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -985,10 +1013,47 @@ func (x *ListPoolsRequest) GetWait() *durationpb.Duration {
 	return nil
 }
 
+func (x *ListPoolsRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *ListPoolsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListPoolsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListPoolsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListPoolsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListPoolsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pools         []*Pool                `protobuf:"bytes,1,rep,name=pools,proto3" json:"pools,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Pools   []*Pool                `protobuf:"bytes,1,rep,name=pools,proto3" json:"pools,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1100,13 @@ func (x *ListPoolsResponse) GetVersion() *Version {
 		return x.Version
 	}
 	return nil
+}
+
+func (x *ListPoolsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 type GetPoolRequest struct {
@@ -1428,8 +1500,16 @@ func (x *ListProofsResponse) GetVersion() *Version {
 }
 
 type ListRolloutsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// Selects by field, for example state!=done.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1471,10 +1551,40 @@ func (x *ListRolloutsRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *ListRolloutsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListRolloutsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListRolloutsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRolloutsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListRolloutsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rollouts      []*RolloutStatus       `protobuf:"bytes,1,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Rollouts []*RolloutStatus       `protobuf:"bytes,1,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
+	Version  *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1521,6 +1631,13 @@ func (x *ListRolloutsResponse) GetVersion() *Version {
 		return x.Version
 	}
 	return nil
+}
+
+func (x *ListRolloutsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 type GetRolloutRequest struct {
@@ -3164,7 +3281,17 @@ type ListMachinesRequest struct {
 	Index       uint64               `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	Wait        *durationpb.Duration `protobuf:"bytes,4,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Include deleted machines, whose records are kept for an hour.
-	Gone          bool `protobuf:"varint,5,opt,name=gone,proto3" json:"gone,omitempty"`
+	Gone bool `protobuf:"varint,5,opt,name=gone,proto3" json:"gone,omitempty"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example status.phase=ready.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3234,10 +3361,47 @@ func (x *ListMachinesRequest) GetGone() bool {
 	return false
 }
 
+func (x *ListMachinesRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *ListMachinesRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListMachinesRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListMachinesRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListMachinesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListMachinesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      []*Machine             `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Machines []*Machine             `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty"`
+	Version  *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3284,6 +3448,13 @@ func (x *ListMachinesResponse) GetVersion() *Version {
 		return x.Version
 	}
 	return nil
+}
+
+func (x *ListMachinesResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 type GetMachineRequest struct {
@@ -4539,8 +4710,18 @@ func (x *AuditEntry) GetVerdict() string {
 }
 
 type ListInfraRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example metadata.name=main.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4582,10 +4763,47 @@ func (x *ListInfraRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *ListInfraRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *ListInfraRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListInfraRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListInfraRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListInfraRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListZonesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Zones         []*Zone                `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Zones   []*Zone                `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4634,10 +4852,19 @@ func (x *ListZonesResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListZonesResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type ListNetworksResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Networks      []*Network             `protobuf:"bytes,1,rep,name=networks,proto3" json:"networks,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Networks []*Network             `protobuf:"bytes,1,rep,name=networks,proto3" json:"networks,omitempty"`
+	Version  *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4686,10 +4913,19 @@ func (x *ListNetworksResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListNetworksResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type ListProvidersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Providers     []*Provider            `protobuf:"bytes,1,rep,name=providers,proto3" json:"providers,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Providers []*Provider            `protobuf:"bytes,1,rep,name=providers,proto3" json:"providers,omitempty"`
+	Version   *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4736,6 +4972,13 @@ func (x *ListProvidersResponse) GetVersion() *Version {
 		return x.Version
 	}
 	return nil
+}
+
+func (x *ListProvidersResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 type DeleteInfraRequest struct {
@@ -4798,18 +5041,201 @@ func (x *DeleteInfraRequest) GetRequestId() string {
 	return ""
 }
 
+type GetObjectRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Consistency   Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetObjectRequest) Reset() {
+	*x = GetObjectRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetObjectRequest) ProtoMessage() {}
+
+func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
+func (*GetObjectRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *GetObjectRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetObjectRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+type PutRecordRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the Zone object, for example default.
+	Zone          string        `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	Record        *StaticRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	RequestId     string        `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutRecordRequest) Reset() {
+	*x = PutRecordRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutRecordRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutRecordRequest) ProtoMessage() {}
+
+func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
+func (*PutRecordRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *PutRecordRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *PutRecordRequest) GetRecord() *StaticRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *PutRecordRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type DeleteRecordRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the Zone object, for example default.
+	Zone string `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The name relative to the zone's domain.
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRecordRequest) Reset() {
+	*x = DeleteRecordRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRecordRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRecordRequest) ProtoMessage() {}
+
+func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
+func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *DeleteRecordRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *DeleteRecordRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeleteRecordRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 type ListRecordsRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
 	// Restricts the result to one zone, by domain. Default: all zones, including reverse zones.
-	Zone          string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	Zone string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Selects by field, for example type=A.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4821,7 +5247,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4834,7 +5260,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -4851,17 +5277,47 @@ func (x *ListRecordsRequest) GetZone() string {
 	return ""
 }
 
+func (x *ListRecordsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListRecordsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListRecordsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRecordsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListRecordsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Records       []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +5329,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +5342,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -4903,6 +5359,13 @@ func (x *ListRecordsResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListRecordsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 // Record is one DNS record in presentation form (RFC 1035 section 5.1).
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4917,7 +5380,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4929,7 +5392,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4942,7 +5405,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Record) GetName() string {
@@ -4981,16 +5444,18 @@ func (x *Record) GetZone() string {
 }
 
 type ListVpnsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Vpns          []*Vpn                 `protobuf:"bytes,1,rep,name=vpns,proto3" json:"vpns,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Vpns    []*Vpn                 `protobuf:"bytes,1,rep,name=vpns,proto3" json:"vpns,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5002,7 +5467,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5015,7 +5480,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -5032,17 +5497,34 @@ func (x *ListVpnsResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListVpnsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type ListVpnPeersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Vpn           string                 `protobuf:"bytes,1,opt,name=vpn,proto3" json:"vpn,omitempty"`
-	Consistency   Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Vpn         string                 `protobuf:"bytes,1,opt,name=vpn,proto3" json:"vpn,omitempty"`
+	Consistency Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example spec.vpn=office.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5536,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5549,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -5084,17 +5566,54 @@ func (x *ListVpnPeersRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *ListVpnPeersRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *ListVpnPeersRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListVpnPeersRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListVpnPeersRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListVpnPeersRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListVpnPeersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peers         []*VpnPeer             `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Peers   []*VpnPeer             `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5106,7 +5625,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5119,7 +5638,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -5136,6 +5655,13 @@ func (x *ListVpnPeersResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListVpnPeersResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type GetVpnPeerConfigRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5145,7 +5671,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5157,7 +5683,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5170,7 +5696,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -5190,7 +5716,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5728,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5741,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -5226,15 +5752,23 @@ func (x *GetVpnPeerConfigResponse) GetConfig() string {
 }
 
 type ListSecretsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// Selects by field, for example pools=web.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5246,7 +5780,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5259,7 +5793,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -5269,17 +5803,47 @@ func (x *ListSecretsRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *ListSecretsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListSecretsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListSecretsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListSecretsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListSecretsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Secrets       []*SecretInfo          `protobuf:"bytes,1,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Secrets []*SecretInfo          `protobuf:"bytes,1,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5291,7 +5855,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5304,7 +5868,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -5321,6 +5885,13 @@ func (x *ListSecretsResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListSecretsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 // SecretInfo describes a secret without revealing its value.
 type SecretInfo struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -5334,7 +5905,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5917,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5930,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -5394,7 +5965,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5406,7 +5977,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5990,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -5453,7 +6024,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +6036,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +6049,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -5496,15 +6067,25 @@ func (x *DeleteSecretRequest) GetRequestId() string {
 }
 
 type ListWorkflowsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example lastState=failed.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +6097,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +6110,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -5539,17 +6120,54 @@ func (x *ListWorkflowsRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *ListWorkflowsRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *ListWorkflowsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListWorkflowsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListWorkflowsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListWorkflowsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListWorkflowsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Workflows     []*WorkflowInfo        `protobuf:"bytes,1,rep,name=workflows,proto3" json:"workflows,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Workflows []*WorkflowInfo        `protobuf:"bytes,1,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	Version   *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +6179,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +6192,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -5589,6 +6207,13 @@ func (x *ListWorkflowsResponse) GetVersion() *Version {
 		return x.Version
 	}
 	return nil
+}
+
+func (x *ListWorkflowsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 // WorkflowInfo is a workflow with its latest and next run.
@@ -5606,7 +6231,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +6243,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +6256,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -5672,7 +6297,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5684,7 +6309,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5697,7 +6322,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -5728,7 +6353,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5740,7 +6365,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5753,7 +6378,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -5797,7 +6422,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +6434,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +6447,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -5853,15 +6478,23 @@ type ListWorkflowRunsRequest struct {
 	// Only runs that have not ended.
 	Active bool `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"`
 	// The maximum number of runs. Default: 50.
-	Limit         uint32      `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	Consistency   Consistency `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	Limit       uint32      `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Consistency Consistency `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// Selects by field, for example state=failed.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +6506,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +6519,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -5917,17 +6550,47 @@ func (x *ListWorkflowRunsRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *ListWorkflowRunsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListWorkflowRunsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListWorkflowRunsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListWorkflowRunsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListWorkflowRunsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Runs          []*WorkflowRun         `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Runs    []*WorkflowRun         `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5939,7 +6602,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5952,7 +6615,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -5969,6 +6632,13 @@ func (x *ListWorkflowRunsResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListWorkflowRunsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type GetWorkflowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5983,7 +6653,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6665,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6678,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -6048,7 +6718,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6730,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6743,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -6094,7 +6764,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6106,7 +6776,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6119,7 +6789,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -6150,13 +6820,14 @@ type AnswerApprovalRequest struct {
 	Comment string                 `protobuf:"bytes,3,opt,name=comment,proto3" json:"comment,omitempty"`
 	// What the user was shown. If given, the answer is refused unless it matches the current request.
 	Shown         []string `protobuf:"bytes,4,rep,name=shown,proto3" json:"shown,omitempty"`
+	RequestId     string   `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6168,7 +6839,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6181,7 +6852,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -6212,19 +6883,27 @@ func (x *AnswerApprovalRequest) GetShown() []string {
 	return nil
 }
 
+func (x *AnswerApprovalRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 type SteerWorkflowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// One of pause, resume, retry, skip and cancel.
 	Action        string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	RequestId     string `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6236,7 +6915,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6249,7 +6928,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -6273,6 +6952,13 @@ func (x *SteerWorkflowRunRequest) GetReason() string {
 	return ""
 }
 
+func (x *SteerWorkflowRunRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -6281,14 +6967,22 @@ type ListEventsRequest struct {
 	// Return only events after this log index.
 	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
 	// Return at most this many of the latest events. Default: 100. Maximum: 10000.
-	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Selects by field, for example warning=true.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +6994,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +7007,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -6344,17 +7038,47 @@ func (x *ListEventsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListEventsRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListEventsRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListEventsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListEventsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListEventsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Events  []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6366,7 +7090,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6379,7 +7103,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -6396,18 +7120,34 @@ func (x *ListEventsResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *ListEventsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Any of pools, machines, slots, events and members. Default: pools and machines.
-	Kinds         []string `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	Pool          string   `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Any of pools, machines, slots, events, members, zones, networks, providers, vpns, vpn-peers, workflows and workflow-runs.
+	// Default: pools and machines.
+	Kinds []string `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Pool  string   `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Start after this log index, taken from a list or a bookmark, instead of with all existing objects.
+	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The incarnation that the index belongs to. Default: the current one.
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example status.phase=ready.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6419,7 +7159,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6432,7 +7172,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -6445,6 +7185,34 @@ func (x *WatchRequest) GetKinds() []string {
 func (x *WatchRequest) GetPool() string {
 	if x != nil {
 		return x.Pool
+	}
+	return ""
+}
+
+func (x *WatchRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *WatchRequest) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *WatchRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *WatchRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
 	}
 	return ""
 }
@@ -6464,7 +7232,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6476,7 +7244,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6489,7 +7257,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -6545,7 +7313,7 @@ type WatchResponse_Put struct {
 }
 
 type WatchResponse_Removed struct {
-	// An object that was deleted.
+	// An object that was deleted or is no longer selected.
 	Removed *Removed `protobuf:"bytes,2,opt,name=removed,proto3,oneof"`
 }
 
@@ -6568,16 +7336,18 @@ func (*WatchResponse_Bookmark) isWatchResponse_Delta() {}
 func (*WatchResponse_Relist) isWatchResponse_Delta() {}
 
 type Removed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The pool that the object belonged to, if any.
+	Pool          string `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6589,7 +7359,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6602,7 +7372,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Removed) GetKind() string {
@@ -6619,6 +7389,13 @@ func (x *Removed) GetName() string {
 	return ""
 }
 
+func (x *Removed) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
 type SetLogLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of debug, info, warn and error.
@@ -6629,7 +7406,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6641,7 +7418,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6654,7 +7431,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -6674,7 +7451,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6686,7 +7463,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6699,7 +7476,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -6723,7 +7500,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6735,7 +7512,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6748,7 +7525,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -6781,7 +7558,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +7570,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +7583,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -6825,7 +7602,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6837,7 +7614,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6850,7 +7627,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -6878,7 +7655,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6890,7 +7667,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6903,7 +7680,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -6976,7 +7753,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6988,7 +7765,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7001,7 +7778,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -7056,7 +7833,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7068,7 +7845,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7081,7 +7858,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -7101,7 +7878,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7113,7 +7890,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7126,7 +7903,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -7148,7 +7925,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7160,7 +7937,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7173,7 +7950,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -7200,7 +7977,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7212,7 +7989,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7225,7 +8002,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -7243,7 +8020,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7255,7 +8032,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7268,7 +8045,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 type ListMembersResponse struct {
@@ -7280,7 +8057,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7292,7 +8069,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7305,7 +8082,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -7323,7 +8100,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7335,7 +8112,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7348,7 +8125,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 type CreateJoinTokenResponse struct {
@@ -7361,7 +8138,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7373,7 +8150,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7386,7 +8163,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -7415,7 +8192,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7427,7 +8204,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7440,7 +8217,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -7465,7 +8242,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7477,7 +8254,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7490,7 +8267,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 type SnapshotChunk struct {
@@ -7502,7 +8279,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7514,7 +8291,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7527,7 +8304,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -7541,13 +8318,14 @@ type RevokeCertificateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The serial number in hexadecimal, as shown in events and the audit log.
 	Serial        string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	RequestId     string `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7559,7 +8337,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7572,12 +8350,19 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
 	if x != nil {
 		return x.Serial
+	}
+	return ""
+}
+
+func (x *RevokeCertificateRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
 	}
 	return ""
 }
@@ -7594,7 +8379,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7606,7 +8391,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7619,7 +8404,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -7648,7 +8433,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7660,7 +8445,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7673,7 +8458,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -7705,7 +8490,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7717,7 +8502,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7730,7 +8515,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -7744,7 +8529,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7756,7 +8541,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7769,7 +8554,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -7787,14 +8572,24 @@ func (x *GetSshAuthoritiesResponse) GetDomains() []string {
 }
 
 type ListUsersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Selects by label, for example env=prod,tier in (web,db).
+	LabelSelector string `protobuf:"bytes,20,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	// Selects by field, for example spec.role=admin.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7806,7 +8601,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7819,19 +8614,56 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+}
+
+func (x *ListUsersRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *ListUsersRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListUsersRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListUsersRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListUsersRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
 }
 
 type ListUsersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Users         []*User                `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Users []*User                `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7843,7 +8675,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7856,7 +8688,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -7866,16 +8698,24 @@ func (x *ListUsersResponse) GetUsers() []*User {
 	return nil
 }
 
+func (x *ListUsersResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
+}
+
 type DeleteUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId     string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7887,7 +8727,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7900,12 +8740,19 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *DeleteUserRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *DeleteUserRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
 	}
 	return ""
 }
@@ -7923,7 +8770,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7935,7 +8782,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7948,7 +8795,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -7982,7 +8829,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7994,7 +8841,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8007,7 +8854,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -8018,14 +8865,22 @@ func (x *IssueCertificateResponse) GetCertificate() string {
 }
 
 type ListTokensRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Selects by field, for example metadata.name=ci.
+	FieldSelector string `protobuf:"bytes,21,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// The fields to sort by, separated by commas, each optionally followed by " desc".
+	OrderBy string `protobuf:"bytes,22,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// The maximum number of items to return. Default: no paging.
+	PageSize uint32 `protobuf:"varint,23,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The nextPageToken of the previous page.
+	PageToken     string `protobuf:"bytes,24,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8037,7 +8892,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8050,19 +8905,49 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+}
+
+func (x *ListTokensRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *ListTokensRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListTokensRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListTokensRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
 }
 
 type ListTokensResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tokens        []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tokens []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// Continues the list. Absent on the last page.
+	NextPageToken *string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8074,7 +8959,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8087,7 +8972,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -8095,6 +8980,13 @@ func (x *ListTokensResponse) GetTokens() []*Token {
 		return x.Tokens
 	}
 	return nil
+}
+
+func (x *ListTokensResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 type CreateTokenRequest struct {
@@ -8113,7 +9005,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8125,7 +9017,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8138,7 +9030,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -8172,13 +9064,14 @@ func (x *CreateTokenRequest) GetTtl() *durationpb.Duration {
 type DeleteTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId     string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8190,7 +9083,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8203,12 +9096,19 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *DeleteTokenRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
 	}
 	return ""
 }
@@ -8224,7 +9124,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8236,7 +9136,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8249,7 +9149,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -8313,14 +9213,18 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"t\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\"\xa3\x01\n" +
 	"\fApplyRequest\x12<\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\x12&\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\trequestId\"r\n" +
+	"request_id\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\trequestId\x12-\n" +
+	"\x04wait\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xa6\x01\n" +
 	"\rApplyResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xc2\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x122\n" +
+	"\bmachines\x18\n" +
+	" \x03(\v2\x16.provisionr.v1.MachineR\bmachines\"\xc2\x01\n" +
 	"\x10ListReachRequest\x12<\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -8338,14 +9242,22 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\rR\x04last\x12\x12\n" +
 	"\x04open\x18\x06 \x01(\bR\x04open\x12\x12\n" +
 	"\x04rule\x18\a \x01(\tR\x04rule\x12\x14\n" +
-	"\x05cloud\x18\b \x01(\tR\x05cloud\"\x95\x01\n" +
+	"\x05cloud\x18\b \x01(\tR\x05cloud\"\xba\x02\n" +
 	"\x10ListPoolsRequest\x12<\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12-\n" +
-	"\x04wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04wait\"p\n" +
+	"\x04wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xb1\x01\n" +
 	"\x11ListPoolsResponse\x12)\n" +
 	"\x05pools\x18\x01 \x03(\v2\x13.provisionr.v1.PoolR\x05pools\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa7\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xa7\x01\n" +
 	"\x0eGetPoolRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x14\n" +
@@ -8371,12 +9283,19 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x12ListProofsResponse\x12,\n" +
 	"\x06proofs\x18\x01 \x03(\v2\x14.provisionr.v1.ProofR\x06proofs\x122\n" +
 	"\bmachines\x18\x02 \x03(\v2\x16.provisionr.v1.MachineR\bmachines\x120\n" +
-	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"S\n" +
+	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xd1\x01\n" +
 	"\x13ListRolloutsRequest\x12<\n" +
-	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x82\x01\n" +
+	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xc3\x01\n" +
 	"\x14ListRolloutsResponse\x128\n" +
 	"\brollouts\x18\x01 \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"e\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"e\n" +
 	"\x11GetRolloutRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\xb1\x04\n" +
@@ -8515,16 +9434,24 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"b\n" +
 	"\x14AdoptMachineResponse\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x120\n" +
-	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachine\"\xc0\x01\n" +
+	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachine\"\xe5\x02\n" +
 	"\x13ListMachinesRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12-\n" +
 	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x12\n" +
-	"\x04gone\x18\x05 \x01(\bR\x04gone\"|\n" +
+	"\x04gone\x18\x05 \x01(\bR\x04gone\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xbd\x01\n" +
 	"\x14ListMachinesResponse\x122\n" +
 	"\bmachines\x18\x01 \x03(\v2\x16.provisionr.v1.MachineR\bmachines\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"e\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"e\n" +
 	"\x11GetMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"I\n" +
@@ -8612,53 +9539,102 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\x12*\n" +
 	"\x05phase\x18\x06 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x18\n" +
-	"\averdict\x18\a \x01(\tR\averdict\"P\n" +
+	"\averdict\x18\a \x01(\tR\averdict\"\xf5\x01\n" +
 	"\x10ListInfraRequest\x12<\n" +
-	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"p\n" +
+	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xb1\x01\n" +
 	"\x11ListZonesResponse\x12)\n" +
 	"\x05zones\x18\x01 \x03(\v2\x13.provisionr.v1.ZoneR\x05zones\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"|\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xbd\x01\n" +
 	"\x14ListNetworksResponse\x122\n" +
 	"\bnetworks\x18\x01 \x03(\v2\x16.provisionr.v1.NetworkR\bnetworks\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x80\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xc1\x01\n" +
 	"\x15ListProvidersResponse\x125\n" +
 	"\tproviders\x18\x01 \x03(\v2\x17.provisionr.v1.ProviderR\tproviders\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"[\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"[\n" +
 	"\x12DeleteInfraRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"f\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"d\n" +
+	"\x10GetObjectRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x82\x01\n" +
+	"\x10PutRecordRequest\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12;\n" +
+	"\x06record\x18\x02 \x01(\v2\x1b.provisionr.v1.StaticRecordB\x06\xbaH\x03\xc8\x01\x01R\x06record\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"\\\n" +
+	"\x13DeleteRecordRequest\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"\xe4\x01\n" +
 	"\x12ListRecordsRequest\x12<\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\"x\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xb9\x01\n" +
 	"\x13ListRecordsResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.provisionr.v1.RecordR\arecords\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"j\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"j\n" +
 	"\x06Record\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\rR\x03ttl\x12\x12\n" +
 	"\x04type\x18\x03 \x01(\tR\x04type\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\tR\x04data\x12\x12\n" +
-	"\x04zone\x18\x05 \x01(\tR\x04zone\"l\n" +
+	"\x04zone\x18\x05 \x01(\tR\x04zone\"\xad\x01\n" +
 	"\x10ListVpnsResponse\x12&\n" +
 	"\x04vpns\x18\x01 \x03(\v2\x12.provisionr.v1.VpnR\x04vpns\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"e\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\x8a\x02\n" +
 	"\x13ListVpnPeersRequest\x12\x10\n" +
 	"\x03vpn\x18\x01 \x01(\tR\x03vpn\x12<\n" +
-	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"v\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xb7\x01\n" +
 	"\x14ListVpnPeersResponse\x12,\n" +
 	"\x05peers\x18\x01 \x03(\v2\x16.provisionr.v1.VpnPeerR\x05peers\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"-\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"-\n" +
 	"\x17GetVpnPeerConfigRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
 	"\x18GetVpnPeerConfigResponse\x12\x16\n" +
-	"\x06config\x18\x01 \x01(\tR\x06config\"R\n" +
+	"\x06config\x18\x01 \x01(\tR\x06config\"\xd0\x01\n" +
 	"\x12ListSecretsRequest\x12<\n" +
-	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"|\n" +
+	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xbd\x01\n" +
 	"\x13ListSecretsResponse\x123\n" +
 	"\asecrets\x18\x01 \x03(\v2\x19.provisionr.v1.SecretInfoR\asecrets\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"s\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"s\n" +
 	"\n" +
 	"SecretInfo\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
@@ -8672,12 +9648,20 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x13DeleteSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"T\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"\xf9\x01\n" +
 	"\x14ListWorkflowsRequest\x12<\n" +
-	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x84\x01\n" +
+	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xc5\x01\n" +
 	"\x15ListWorkflowsResponse\x129\n" +
 	"\tworkflows\x18\x01 \x03(\v2\x1b.provisionr.v1.WorkflowInfoR\tworkflows\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa6\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xa6\x01\n" +
 	"\fWorkflowInfo\x123\n" +
 	"\bworkflow\x18\x01 \x01(\v2\x17.provisionr.v1.WorkflowR\bworkflow\x12.\n" +
 	"\x04next\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x12\n" +
@@ -8701,15 +9685,22 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x13RunWorkflowResponse\x12,\n" +
 	"\x03run\x18\x01 \x01(\v2\x1a.provisionr.v1.WorkflowRunR\x03run\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x14\n" +
-	"\x05steps\x18\x03 \x03(\tR\x05steps\"\xab\x01\n" +
+	"\x05steps\x18\x03 \x03(\tR\x05steps\"\xa9\x02\n" +
 	"\x17ListWorkflowRunsRequest\x12\x1a\n" +
 	"\bworkflow\x18\x01 \x01(\tR\bworkflow\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1e\n" +
 	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\xe8\aR\x05limit\x12<\n" +
-	"\vconsistency\x18\x04 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"|\n" +
+	"\vconsistency\x18\x04 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xbd\x01\n" +
 	"\x18ListWorkflowRunsResponse\x12.\n" +
 	"\x04runs\x18\x01 \x03(\v2\x1a.provisionr.v1.WorkflowRunR\x04runs\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xb4\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xb4\x01\n" +
 	"\x15GetWorkflowRunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12-\n" +
@@ -8720,36 +9711,52 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\fWorkflowFile\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x120\n" +
-	"\x04file\x18\x03 \x01(\v2\x1c.provisionr.v1.CollectedFileR\x04file\"\x7f\n" +
+	"\x04file\x18\x03 \x01(\v2\x1c.provisionr.v1.CollectedFileR\x04file\"\x9e\x01\n" +
 	"\x15AnswerApprovalRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aapprove\x18\x02 \x01(\bR\aapprove\x12\"\n" +
 	"\acomment\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\acomment\x12\x14\n" +
-	"\x05shown\x18\x04 \x03(\tR\x05shown\"\x92\x01\n" +
+	"\x05shown\x18\x04 \x03(\tR\x05shown\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\"\xb1\x01\n" +
 	"\x17SteerWorkflowRunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +
 	"\x06action\x18\x02 \x01(\tB)\xbaH&r$R\x05pauseR\x06resumeR\x05retryR\x04skipR\x06cancelR\x06action\x12 \n" +
-	"\x06reason\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x06reason\"m\n" +
+	"\x06reason\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x06reason\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\"\xeb\x01\n" +
 	"\x11ListEventsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"t\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\xb5\x01\n" +
 	"\x12ListEventsResponse\x12,\n" +
 	"\x06events\x18\x01 \x03(\v2\x14.provisionr.v1.EventR\x06events\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"B\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xc8\x01\n" +
 	"\fWatchRequest\x12\x1e\n" +
 	"\x05kinds\x18\x01 \x03(\tB\b\xbaH\x05\x92\x01\x02\x10\x10R\x05kinds\x12\x12\n" +
-	"\x04pool\x18\x02 \x01(\tR\x04pool\"\xc7\x01\n" +
+	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\"\xc7\x01\n" +
 	"\rWatchResponse\x12)\n" +
 	"\x03put\x18\x01 \x01(\v2\x15.provisionr.v1.ObjectH\x00R\x03put\x122\n" +
 	"\aremoved\x18\x02 \x01(\v2\x16.provisionr.v1.RemovedH\x00R\aremoved\x124\n" +
 	"\bbookmark\x18\x03 \x01(\v2\x16.provisionr.v1.VersionH\x00R\bbookmark\x12\x18\n" +
 	"\x06relist\x18\x04 \x01(\bH\x00R\x06relistB\a\n" +
-	"\x05delta\"1\n" +
+	"\x05delta\"E\n" +
 	"\aRemoved\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"*\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04pool\x18\x03 \x01(\tR\x04pool\"*\n" +
 	"\x12SetLogLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\"1\n" +
 	"\x13SetLogLevelResponse\x12\x1a\n" +
@@ -8798,9 +9805,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aabandon\x18\x02 \x01(\bR\aabandon\"\x15\n" +
 	"\x13SaveSnapshotRequest\"#\n" +
 	"\rSnapshotChunk\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"K\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"j\n" +
 	"\x18RevokeCertificateRequest\x12/\n" +
-	"\x06serial\x18\x01 \x01(\tB\x17\xbaH\x14r\x122\x10^[0-9a-f]{1,40}$R\x06serial\"l\n" +
+	"\x06serial\x18\x01 \x01(\tB\x17\xbaH\x14r\x122\x10^[0-9a-f]{1,40}$R\x06serial\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\"l\n" +
 	"\x11SignSshKeyRequest\x12*\n" +
 	"\n" +
 	"public_key\x18\x01 \x01(\tB\v\xbaH\br\x06\x10\x01\x18\x80\x80\x01R\tpublicKey\x12+\n" +
@@ -8815,29 +9824,48 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x19GetSshAuthoritiesResponse\x12\x1f\n" +
 	"\vpublic_keys\x18\x01 \x03(\tR\n" +
 	"publicKeys\x12\x18\n" +
-	"\adomains\x18\x02 \x03(\tR\adomains\"\x12\n" +
-	"\x10ListUsersRequest\">\n" +
+	"\adomains\x18\x02 \x03(\tR\adomains\"\xb7\x01\n" +
+	"\x10ListUsersRequest\x12%\n" +
+	"\x0elabel_selector\x18\x14 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\x7f\n" +
 	"\x11ListUsersResponse\x12)\n" +
-	"\x05users\x18\x01 \x03(\v2\x13.provisionr.v1.UserR\x05users\"'\n" +
+	"\x05users\x18\x01 \x03(\v2\x13.provisionr.v1.UserR\x05users\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"F\n" +
 	"\x11DeleteUserRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"x\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\"x\n" +
 	"\x17IssueCertificateRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1c\n" +
 	"\x03csr\x18\x02 \x01(\fB\n" +
 	"\xbaH\az\x05\x10\x01\x18\x80@R\x03csr\x12+\n" +
 	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"<\n" +
 	"\x18IssueCertificateResponse\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\tR\vcertificate\"\x13\n" +
-	"\x11ListTokensRequest\"B\n" +
+	"\vcertificate\x18\x01 \x01(\tR\vcertificate\"\x91\x01\n" +
+	"\x11ListTokensRequest\x12%\n" +
+	"\x0efield_selector\x18\x15 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\border_by\x18\x16 \x01(\tR\aorderBy\x12\x1b\n" +
+	"\tpage_size\x18\x17 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x18 \x01(\tR\tpageToken\"\x83\x01\n" +
 	"\x12ListTokensResponse\x12,\n" +
-	"\x06tokens\x18\x01 \x03(\v2\x14.provisionr.v1.TokenR\x06tokens\"\x92\x01\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x14.provisionr.v1.TokenR\x06tokens\x12+\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\x92\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12'\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role\x12+\n" +
-	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"(\n" +
+	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"G\n" +
 	"\x12DeleteTokenRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"Y\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\"Y\n" +
 	"\x13CreateTokenResponse\x12*\n" +
 	"\x05token\x18\x01 \x01(\v2\x14.provisionr.v1.TokenR\x05token\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret2\xc4\x02\n" +
@@ -8880,16 +9908,21 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0eExplainMachine\x12 .provisionr.v1.GetMachineRequest\x1a!.provisionr.v1.MachineExplanation\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/machines/{name}/why\x12}\n" +
 	"\vGetUserData\x12 .provisionr.v1.GetMachineRequest\x1a\".provisionr.v1.GetUserDataResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e\x12\x1c/v1/machines/{name}/userdata\x12z\n" +
 	"\n" +
-	"GetConsole\x12 .provisionr.v1.GetConsoleRequest\x1a!.provisionr.v1.GetConsoleResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/machines/{name}/console2\xa1\n" +
-	"\n" +
+	"GetConsole\x12 .provisionr.v1.GetConsoleRequest\x1a!.provisionr.v1.GetConsoleResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/machines/{name}/console2\xdb\x0e\n" +
 	"\fInfraService\x12e\n" +
 	"\tListZones\x12\x1f.provisionr.v1.ListInfraRequest\x1a .provisionr.v1.ListZonesResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/zones\x12n\n" +
 	"\fListNetworks\x12\x1f.provisionr.v1.ListInfraRequest\x1a#.provisionr.v1.ListNetworksResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/networks\x12q\n" +
-	"\rListProviders\x12\x1f.provisionr.v1.ListInfraRequest\x1a$.provisionr.v1.ListProvidersResponse\"\x19\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/v1/providers\x12\xce\x01\n" +
+	"\rListProviders\x12\x1f.provisionr.v1.ListInfraRequest\x1a$.provisionr.v1.ListProvidersResponse\"\x19\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/v1/providers\x12]\n" +
+	"\aGetZone\x12\x1f.provisionr.v1.GetObjectRequest\x1a\x13.provisionr.v1.Zone\"\x1c\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/zones/{name}\x12f\n" +
+	"\n" +
+	"GetNetwork\x12\x1f.provisionr.v1.GetObjectRequest\x1a\x16.provisionr.v1.Network\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/networks/{name}\x12i\n" +
+	"\vGetProvider\x12\x1f.provisionr.v1.GetObjectRequest\x1a\x17.provisionr.v1.Provider\" \xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/providers/{name}\x12\xce\x01\n" +
 	"\vDeleteInfra\x12!.provisionr.v1.DeleteInfraRequest\x1a\x1c.provisionr.v1.WriteResponse\"~\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02tZ\x1c*\x1a/v1/{kind=networks}/{name}Z\x1d*\x1b/v1/{kind=providers}/{name}Z\x1c*\x1a/v1/{kind=disks}/{name=**}*\x17/v1/{kind=zones}/{name}\x12\x82\x01\n" +
 	"\rAuditProvider\x12#.provisionr.v1.AuditProviderRequest\x1a$.provisionr.v1.AuditProviderResponse\"&\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1c\x12\x1a/v1/providers/{name}:audit\x12\x81\x01\n" +
 	"\fLoseProvider\x12\".provisionr.v1.LoseProviderRequest\x1a#.provisionr.v1.LoseProviderResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/providers/{name}:lose\x12q\n" +
-	"\vListRecords\x12!.provisionr.v1.ListRecordsRequest\x1a\".provisionr.v1.ListRecordsResponse\"\x1b\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/v1/dns/records\x12q\n" +
+	"\vListRecords\x12!.provisionr.v1.ListRecordsRequest\x1a\".provisionr.v1.ListRecordsResponse\"\x1b\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/v1/dns/records\x12\x86\x01\n" +
+	"\tPutRecord\x12\x1f.provisionr.v1.PutRecordRequest\x1a\x1c.provisionr.v1.WriteResponse\":\xa8\xed\x18\x03\x82\xd3\xe4\x93\x020:\x06record\x1a&/v1/zones/{zone}/records/{record.name}\x12}\n" +
+	"\fDeleteRecord\x12\".provisionr.v1.DeleteRecordRequest\x1a\x1c.provisionr.v1.WriteResponse\"+\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02!*\x1f/v1/zones/{zone}/records/{name}\x12q\n" +
 	"\fListZoneKeys\x12\".provisionr.v1.ListZoneKeysRequest\x1a#.provisionr.v1.ListZoneKeysResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/dns/keys\x12y\n" +
 	"\vRollZoneKey\x12!.provisionr.v1.RollZoneKeyRequest\x1a\x1c.provisionr.v1.WriteResponse\")\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/dns/keys/{origin}:roll\x12\x8b\x01\n" +
 	"\x0fActivateZoneKey\x12%.provisionr.v1.ActivateZoneKeyRequest\x1a\x1c.provisionr.v1.WriteResponse\"3\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02):\x01*\"$/v1/dns/keys/{origin}/{tag}:activate2\x85\x04\n" +
@@ -8903,9 +9936,10 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\rSecretService\x12m\n" +
 	"\vListSecrets\x12!.provisionr.v1.ListSecretsRequest\x1a\".provisionr.v1.ListSecretsResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/secrets\x12m\n" +
 	"\tPutSecret\x12\x1f.provisionr.v1.PutSecretRequest\x1a\x1c.provisionr.v1.WriteResponse\"!\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x17:\x01*\x1a\x12/v1/secrets/{name}\x12p\n" +
-	"\fDeleteSecret\x12\".provisionr.v1.DeleteSecretRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1e\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x14*\x12/v1/secrets/{name}2\xb4\b\n" +
+	"\fDeleteSecret\x12\".provisionr.v1.DeleteSecretRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1e\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x14*\x12/v1/secrets/{name}2\x9f\t\n" +
 	"\x0fWorkflowService\x12u\n" +
-	"\rListWorkflows\x12#.provisionr.v1.ListWorkflowsRequest\x1a$.provisionr.v1.ListWorkflowsResponse\"\x19\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/v1/workflows\x12v\n" +
+	"\rListWorkflows\x12#.provisionr.v1.ListWorkflowsRequest\x1a$.provisionr.v1.ListWorkflowsResponse\"\x19\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/v1/workflows\x12i\n" +
+	"\vGetWorkflow\x12\x1f.provisionr.v1.GetObjectRequest\x1a\x17.provisionr.v1.Workflow\" \xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/workflows/{name}\x12v\n" +
 	"\x0eDeleteWorkflow\x12$.provisionr.v1.DeleteWorkflowRequest\x1a\x1c.provisionr.v1.WriteResponse\" \xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x16*\x14/v1/workflows/{name}\x12\x9d\x01\n" +
 	"\vRunWorkflow\x12!.provisionr.v1.RunWorkflowRequest\x1a\".provisionr.v1.RunWorkflowResponse\"G\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02=:\x01*Z\x1e\"\x1c/v1/workflows/{name}:webhook\"\x18/v1/workflows/{name}:run\x12\x82\x01\n" +
 	"\x10ListWorkflowRuns\x12&.provisionr.v1.ListWorkflowRunsRequest\x1a'.provisionr.v1.ListWorkflowRunsResponse\"\x1d\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/v1/workflow-runs\x12x\n" +
@@ -8960,7 +9994,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_services_proto_rawDescData
 }
 
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 141)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(*PlanMachinesRequest)(nil),        // 0: provisionr.v1.PlanMachinesRequest
 	(*PlanMachinesResponse)(nil),       // 1: provisionr.v1.PlanMachinesResponse
@@ -9035,387 +10069,407 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*ListNetworksResponse)(nil),       // 70: provisionr.v1.ListNetworksResponse
 	(*ListProvidersResponse)(nil),      // 71: provisionr.v1.ListProvidersResponse
 	(*DeleteInfraRequest)(nil),         // 72: provisionr.v1.DeleteInfraRequest
-	(*ListRecordsRequest)(nil),         // 73: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 74: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 75: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 76: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 77: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 78: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 79: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 80: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 81: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 82: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 83: provisionr.v1.SecretInfo
-	(*PutSecretRequest)(nil),           // 84: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 85: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 86: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 87: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 88: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 89: provisionr.v1.DeleteWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 90: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 91: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 92: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 93: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 94: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowFilesRequest)(nil),    // 95: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 96: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 97: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 98: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 99: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 100: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 101: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 102: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 103: provisionr.v1.Removed
-	(*SetLogLevelRequest)(nil),         // 104: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 105: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 106: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 107: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 108: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 109: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 110: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 111: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 112: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 113: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 114: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 115: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 116: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 117: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 118: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 119: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 120: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 121: provisionr.v1.SnapshotChunk
-	(*RevokeCertificateRequest)(nil),   // 122: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 123: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 124: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 125: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 126: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 127: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 128: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 129: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 130: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 131: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 132: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 133: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 134: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 135: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 136: provisionr.v1.CreateTokenResponse
-	nil,                                // 137: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 138: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 139: google.protobuf.Duration
-	(*Version)(nil),                    // 140: provisionr.v1.Version
-	(Consistency)(0),                   // 141: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 142: provisionr.v1.Pool
-	(*Proof)(nil),                      // 143: provisionr.v1.Proof
+	(*GetObjectRequest)(nil),           // 73: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 74: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 75: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 76: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 77: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 78: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 79: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 80: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 81: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 82: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 83: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 84: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 85: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 86: provisionr.v1.SecretInfo
+	(*PutSecretRequest)(nil),           // 87: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 88: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 89: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 90: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 91: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 92: provisionr.v1.DeleteWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 93: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 94: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 95: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 96: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 97: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowFilesRequest)(nil),    // 98: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 99: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 100: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 101: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 102: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 103: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 104: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 105: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 106: provisionr.v1.Removed
+	(*SetLogLevelRequest)(nil),         // 107: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 108: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 109: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 110: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 111: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 112: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 113: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 114: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 115: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 116: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 117: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 118: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 119: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 120: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 121: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 122: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 123: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 124: provisionr.v1.SnapshotChunk
+	(*RevokeCertificateRequest)(nil),   // 125: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 126: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 127: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 128: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 129: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 130: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 131: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 132: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 133: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 134: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 135: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 136: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 137: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 138: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 139: provisionr.v1.CreateTokenResponse
+	nil,                                // 140: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 141: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 142: google.protobuf.Duration
+	(*Version)(nil),                    // 143: provisionr.v1.Version
 	(*Machine)(nil),                    // 144: provisionr.v1.Machine
-	(*timestamppb.Timestamp)(nil),      // 145: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 146: provisionr.v1.Caller
-	(Phase)(0),                         // 147: provisionr.v1.Phase
-	(*Zone)(nil),                       // 148: provisionr.v1.Zone
-	(*Network)(nil),                    // 149: provisionr.v1.Network
-	(*Provider)(nil),                   // 150: provisionr.v1.Provider
-	(*Vpn)(nil),                        // 151: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 152: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 153: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 154: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 155: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 156: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 157: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 158: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 159: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 160: provisionr.v1.MemberStatus
-	(*User)(nil),                       // 161: provisionr.v1.User
-	(*Token)(nil),                      // 162: provisionr.v1.Token
-	(Role)(0),                          // 163: provisionr.v1.Role
+	(Consistency)(0),                   // 145: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 146: provisionr.v1.Pool
+	(*Proof)(nil),                      // 147: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 148: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 149: provisionr.v1.Caller
+	(Phase)(0),                         // 150: provisionr.v1.Phase
+	(*Zone)(nil),                       // 151: provisionr.v1.Zone
+	(*Network)(nil),                    // 152: provisionr.v1.Network
+	(*Provider)(nil),                   // 153: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 154: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 155: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 156: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 157: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 158: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 159: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 160: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 161: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 162: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 163: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 164: provisionr.v1.MemberStatus
+	(*User)(nil),                       // 165: provisionr.v1.User
+	(*Token)(nil),                      // 166: provisionr.v1.Token
+	(Role)(0),                          // 167: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	138, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	139, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	141, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	142, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	2,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	140, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	143, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	3,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	138, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	141, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	140, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	143, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
 	7,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	138, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	6,   // 10: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	140, // 11: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	141, // 12: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
-	12,  // 13: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	140, // 14: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	141, // 15: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	139, // 16: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	142, // 17: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	140, // 18: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	141, // 19: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	139, // 20: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	140, // 21: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	141, // 22: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	139, // 23: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	143, // 24: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	144, // 25: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	140, // 26: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	141, // 27: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	25,  // 28: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	140, // 29: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	141, // 30: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	145, // 31: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	146, // 32: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	26,  // 33: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	27,  // 34: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	140, // 35: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	145, // 36: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	145, // 37: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	145, // 38: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	140, // 39: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	6,   // 40: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	140, // 41: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	141, // 42: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	36,  // 43: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	140, // 44: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	145, // 45: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	146, // 46: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	141, // 47: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	7,   // 48: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	140, // 49: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	139, // 50: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	140, // 51: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	144, // 52: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	141, // 53: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	139, // 54: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	144, // 55: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	140, // 56: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	141, // 57: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	139, // 58: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	54,  // 59: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	26,  // 60: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	140, // 61: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	145, // 62: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	141, // 63: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	60,  // 64: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	140, // 65: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	145, // 66: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	67,  // 67: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	140, // 68: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	140, // 69: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	147, // 70: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	141, // 71: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	148, // 72: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	140, // 73: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	149, // 74: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	140, // 75: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	150, // 76: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	140, // 77: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	141, // 78: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	75,  // 79: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	140, // 80: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	151, // 81: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	140, // 82: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	141, // 83: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	152, // 84: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	140, // 85: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	141, // 86: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	83,  // 87: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	140, // 88: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	153, // 89: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	141, // 90: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	88,  // 91: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	140, // 92: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	154, // 93: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	145, // 94: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	137, // 95: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	155, // 96: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	141, // 97: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	155, // 98: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	140, // 99: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	139, // 100: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	141, // 101: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	156, // 102: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	157, // 103: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	140, // 104: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	138, // 105: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	103, // 106: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	140, // 107: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	145, // 108: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	158, // 109: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	141, // 110: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	159, // 111: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	140, // 112: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	146, // 113: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	110, // 114: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	145, // 115: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	145, // 116: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	139, // 117: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	145, // 118: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	160, // 119: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	145, // 120: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	139, // 121: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	145, // 122: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	161, // 123: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	139, // 124: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	162, // 125: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	163, // 126: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	139, // 127: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	162, // 128: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	4,   // 129: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 130: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	0,   // 131: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	13,  // 132: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	15,  // 133: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	16,  // 134: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	17,  // 135: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	19,  // 136: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	20,  // 137: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 138: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	22,  // 139: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	24,  // 140: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	28,  // 141: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	29,  // 142: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	30,  // 143: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	32,  // 144: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	34,  // 145: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	37,  // 146: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	47,  // 147: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	49,  // 148: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	50,  // 149: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	51,  // 150: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	45,  // 151: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	39,  // 152: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	41,  // 153: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	42,  // 154: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	43,  // 155: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	49,  // 156: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	49,  // 157: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	56,  // 158: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	68,  // 159: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	68,  // 160: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	68,  // 161: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	72,  // 162: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	63,  // 163: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	65,  // 164: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	73,  // 165: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	58,  // 166: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	61,  // 167: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	62,  // 168: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	68,  // 169: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	77,  // 170: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	79,  // 171: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	72,  // 172: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	81,  // 173: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	84,  // 174: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	85,  // 175: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	86,  // 176: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	89,  // 177: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	90,  // 178: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	92,  // 179: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	94,  // 180: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	95,  // 181: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	97,  // 182: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	98,  // 183: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	99,  // 184: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	99,  // 185: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	101, // 186: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	108, // 187: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	115, // 188: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	117, // 189: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	119, // 190: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	111, // 191: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	113, // 192: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	120, // 193: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	121, // 194: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	104, // 195: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	106, // 196: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	127, // 197: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	129, // 198: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	130, // 199: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	122, // 200: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	123, // 201: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	125, // 202: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	132, // 203: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	134, // 204: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	135, // 205: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	5,   // 206: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 207: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	1,   // 208: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	14,  // 209: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	142, // 210: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	18,  // 211: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	18,  // 212: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 213: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	21,  // 214: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 215: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	23,  // 216: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	25,  // 217: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	31,  // 218: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	31,  // 219: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	31,  // 220: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	33,  // 221: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	35,  // 222: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	38,  // 223: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	48,  // 224: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	144, // 225: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	18,  // 226: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	52,  // 227: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	46,  // 228: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	40,  // 229: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	18,  // 230: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	31,  // 231: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	44,  // 232: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	53,  // 233: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	55,  // 234: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	57,  // 235: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	69,  // 236: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	70,  // 237: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	71,  // 238: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	18,  // 239: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	64,  // 240: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	66,  // 241: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	74,  // 242: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	59,  // 243: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	18,  // 244: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	18,  // 245: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	76,  // 246: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	78,  // 247: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	80,  // 248: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	18,  // 249: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	82,  // 250: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	18,  // 251: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	18,  // 252: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	87,  // 253: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	18,  // 254: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	91,  // 255: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	93,  // 256: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	155, // 257: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	96,  // 258: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	155, // 259: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	155, // 260: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	100, // 261: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	157, // 262: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	102, // 263: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	109, // 264: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	116, // 265: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	118, // 266: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	18,  // 267: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	112, // 268: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	114, // 269: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	121, // 270: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	18,  // 271: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	105, // 272: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	107, // 273: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	128, // 274: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	18,  // 275: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	131, // 276: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	18,  // 277: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	124, // 278: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	126, // 279: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	133, // 280: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	136, // 281: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	18,  // 282: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	206, // [206:283] is the sub-list for method output_type
-	129, // [129:206] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	141, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	142, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	6,   // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	143, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	144, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	145, // 14: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	12,  // 15: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
+	143, // 16: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	145, // 17: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	142, // 18: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	146, // 19: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	143, // 20: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	145, // 21: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	142, // 22: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	143, // 23: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	145, // 24: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	142, // 25: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	147, // 26: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	144, // 27: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	143, // 28: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	145, // 29: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	25,  // 30: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	143, // 31: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	145, // 32: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	148, // 33: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	149, // 34: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	26,  // 35: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	27,  // 36: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	143, // 37: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	148, // 38: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	148, // 39: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	148, // 40: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	143, // 41: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	6,   // 42: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	143, // 43: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	145, // 44: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	36,  // 45: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	143, // 46: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	148, // 47: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	149, // 48: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	145, // 49: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	7,   // 50: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	143, // 51: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	142, // 52: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	143, // 53: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	144, // 54: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	145, // 55: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	142, // 56: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	144, // 57: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	143, // 58: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	145, // 59: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	142, // 60: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	54,  // 61: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	26,  // 62: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	143, // 63: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	148, // 64: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	145, // 65: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	60,  // 66: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	143, // 67: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	148, // 68: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	67,  // 69: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	143, // 70: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	143, // 71: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	150, // 72: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	145, // 73: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	151, // 74: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	143, // 75: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	152, // 76: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	143, // 77: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	153, // 78: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	143, // 79: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	145, // 80: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 81: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	145, // 82: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	78,  // 83: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	143, // 84: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	155, // 85: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	143, // 86: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	145, // 87: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 88: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	143, // 89: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	145, // 90: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	86,  // 91: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	143, // 92: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	157, // 93: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	145, // 94: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	91,  // 95: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	143, // 96: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	158, // 97: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	148, // 98: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	140, // 99: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	159, // 100: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	145, // 101: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	159, // 102: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	143, // 103: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	142, // 104: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	145, // 105: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	160, // 106: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	161, // 107: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	143, // 108: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	141, // 109: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	106, // 110: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	143, // 111: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	148, // 112: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	162, // 113: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	145, // 114: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	163, // 115: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	143, // 116: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	149, // 117: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	113, // 118: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	148, // 119: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	148, // 120: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	142, // 121: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	148, // 122: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	164, // 123: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	148, // 124: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	142, // 125: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	148, // 126: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	165, // 127: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	142, // 128: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	166, // 129: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	167, // 130: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	142, // 131: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	166, // 132: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	4,   // 133: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 134: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	0,   // 135: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	13,  // 136: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	15,  // 137: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	16,  // 138: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	17,  // 139: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	19,  // 140: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	20,  // 141: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 142: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	22,  // 143: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	24,  // 144: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	28,  // 145: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	29,  // 146: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	30,  // 147: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	32,  // 148: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	34,  // 149: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	37,  // 150: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	47,  // 151: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	49,  // 152: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	50,  // 153: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	51,  // 154: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	45,  // 155: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	39,  // 156: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	41,  // 157: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	42,  // 158: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	43,  // 159: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	49,  // 160: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	49,  // 161: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	56,  // 162: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	68,  // 163: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	68,  // 164: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	68,  // 165: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	73,  // 166: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	73,  // 167: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	73,  // 168: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	72,  // 169: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	63,  // 170: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	65,  // 171: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	76,  // 172: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	74,  // 173: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	75,  // 174: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	58,  // 175: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	61,  // 176: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	62,  // 177: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	68,  // 178: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	80,  // 179: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	82,  // 180: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	72,  // 181: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	84,  // 182: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	87,  // 183: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	88,  // 184: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	89,  // 185: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	73,  // 186: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	92,  // 187: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	93,  // 188: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	95,  // 189: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	97,  // 190: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	98,  // 191: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	100, // 192: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	101, // 193: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	102, // 194: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	102, // 195: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	104, // 196: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	111, // 197: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	118, // 198: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	120, // 199: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	122, // 200: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	114, // 201: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	116, // 202: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	123, // 203: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	124, // 204: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	107, // 205: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	109, // 206: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	130, // 207: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	132, // 208: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	133, // 209: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	125, // 210: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	126, // 211: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	128, // 212: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	135, // 213: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	137, // 214: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	138, // 215: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	5,   // 216: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 217: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	1,   // 218: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	14,  // 219: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	146, // 220: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	18,  // 221: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	18,  // 222: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 223: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	21,  // 224: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 225: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	23,  // 226: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	25,  // 227: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	31,  // 228: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	31,  // 229: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	31,  // 230: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	33,  // 231: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	35,  // 232: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	38,  // 233: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	48,  // 234: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	144, // 235: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	18,  // 236: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	52,  // 237: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	46,  // 238: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	40,  // 239: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	18,  // 240: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	31,  // 241: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	44,  // 242: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	53,  // 243: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	55,  // 244: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	57,  // 245: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	69,  // 246: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	70,  // 247: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	71,  // 248: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	151, // 249: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	152, // 250: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	153, // 251: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	18,  // 252: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	64,  // 253: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	66,  // 254: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	77,  // 255: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	18,  // 256: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	18,  // 257: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	59,  // 258: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	18,  // 259: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	18,  // 260: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	79,  // 261: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	81,  // 262: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	83,  // 263: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	18,  // 264: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	85,  // 265: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	18,  // 266: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	18,  // 267: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	90,  // 268: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	158, // 269: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	18,  // 270: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	94,  // 271: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	96,  // 272: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	159, // 273: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	99,  // 274: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	159, // 275: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	159, // 276: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	103, // 277: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	161, // 278: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	105, // 279: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	112, // 280: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	119, // 281: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	121, // 282: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	18,  // 283: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	115, // 284: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	117, // 285: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	124, // 286: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	18,  // 287: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	108, // 288: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	110, // 289: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	131, // 290: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	18,  // 291: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	134, // 292: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	18,  // 293: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	127, // 294: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	129, // 295: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	136, // 296: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	139, // 297: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	18,  // 298: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	216, // [216:299] is the sub-list for method output_type
+	133, // [133:216] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -9433,25 +10487,40 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_pool_proto_init()
 	file_provisionr_v1_vpn_proto_init()
 	file_provisionr_v1_workflow_proto_init()
+	file_provisionr_v1_services_proto_msgTypes[14].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[23].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[48].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[52].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[102].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[69].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[70].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[71].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[77].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[79].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[81].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[90].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[96].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[105].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
+	file_provisionr_v1_services_proto_msgTypes[131].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[136].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   138,
+			NumMessages:   141,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -1501,10 +1501,15 @@ const (
 	InfraService_ListZones_FullMethodName       = "/provisionr.v1.InfraService/ListZones"
 	InfraService_ListNetworks_FullMethodName    = "/provisionr.v1.InfraService/ListNetworks"
 	InfraService_ListProviders_FullMethodName   = "/provisionr.v1.InfraService/ListProviders"
+	InfraService_GetZone_FullMethodName         = "/provisionr.v1.InfraService/GetZone"
+	InfraService_GetNetwork_FullMethodName      = "/provisionr.v1.InfraService/GetNetwork"
+	InfraService_GetProvider_FullMethodName     = "/provisionr.v1.InfraService/GetProvider"
 	InfraService_DeleteInfra_FullMethodName     = "/provisionr.v1.InfraService/DeleteInfra"
 	InfraService_AuditProvider_FullMethodName   = "/provisionr.v1.InfraService/AuditProvider"
 	InfraService_LoseProvider_FullMethodName    = "/provisionr.v1.InfraService/LoseProvider"
 	InfraService_ListRecords_FullMethodName     = "/provisionr.v1.InfraService/ListRecords"
+	InfraService_PutRecord_FullMethodName       = "/provisionr.v1.InfraService/PutRecord"
+	InfraService_DeleteRecord_FullMethodName    = "/provisionr.v1.InfraService/DeleteRecord"
 	InfraService_ListZoneKeys_FullMethodName    = "/provisionr.v1.InfraService/ListZoneKeys"
 	InfraService_RollZoneKey_FullMethodName     = "/provisionr.v1.InfraService/RollZoneKey"
 	InfraService_ActivateZoneKey_FullMethodName = "/provisionr.v1.InfraService/ActivateZoneKey"
@@ -1519,6 +1524,9 @@ type InfraServiceClient interface {
 	ListZones(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListZonesResponse, error)
 	ListNetworks(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListNetworksResponse, error)
 	ListProviders(ctx context.Context, in *ListInfraRequest, opts ...grpc.CallOption) (*ListProvidersResponse, error)
+	GetZone(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Zone, error)
+	GetNetwork(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Network, error)
+	GetProvider(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Provider, error)
 	// DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones,
 	// networks, providers or disks. Disks are named PROVIDER/ID.
 	DeleteInfra(ctx context.Context, in *DeleteInfraRequest, opts ...grpc.CallOption) (*WriteResponse, error)
@@ -1529,6 +1537,10 @@ type InfraServiceClient interface {
 	LoseProvider(ctx context.Context, in *LoseProviderRequest, opts ...grpc.CallOption) (*LoseProviderResponse, error)
 	// ListRecords returns all DNS records that the servers serve.
 	ListRecords(ctx context.Context, in *ListRecordsRequest, opts ...grpc.CallOption) (*ListRecordsResponse, error)
+	// PutRecord sets the static DNS records of one name, and leaves the rest of the zone as it is.
+	PutRecord(ctx context.Context, in *PutRecordRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// DeleteRecord deletes the static DNS records of one name.
+	DeleteRecord(ctx context.Context, in *DeleteRecordRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// ListZoneKeys returns the public DNSSEC keys of the zones.
 	ListZoneKeys(ctx context.Context, in *ListZoneKeysRequest, opts ...grpc.CallOption) (*ListZoneKeysResponse, error)
 	// RollZoneKey starts a key rollover by publishing a new key alongside the active one.
@@ -1576,6 +1588,36 @@ func (c *infraServiceClient) ListProviders(ctx context.Context, in *ListInfraReq
 	return out, nil
 }
 
+func (c *infraServiceClient) GetZone(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Zone, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Zone)
+	err := c.cc.Invoke(ctx, InfraService_GetZone_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *infraServiceClient) GetNetwork(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Network, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Network)
+	err := c.cc.Invoke(ctx, InfraService_GetNetwork_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *infraServiceClient) GetProvider(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Provider, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Provider)
+	err := c.cc.Invoke(ctx, InfraService_GetProvider_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *infraServiceClient) DeleteInfra(ctx context.Context, in *DeleteInfraRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WriteResponse)
@@ -1610,6 +1652,26 @@ func (c *infraServiceClient) ListRecords(ctx context.Context, in *ListRecordsReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListRecordsResponse)
 	err := c.cc.Invoke(ctx, InfraService_ListRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *infraServiceClient) PutRecord(ctx context.Context, in *PutRecordRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteResponse)
+	err := c.cc.Invoke(ctx, InfraService_PutRecord_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *infraServiceClient) DeleteRecord(ctx context.Context, in *DeleteRecordRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteResponse)
+	err := c.cc.Invoke(ctx, InfraService_DeleteRecord_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1655,6 +1717,9 @@ type InfraServiceServer interface {
 	ListZones(context.Context, *ListInfraRequest) (*ListZonesResponse, error)
 	ListNetworks(context.Context, *ListInfraRequest) (*ListNetworksResponse, error)
 	ListProviders(context.Context, *ListInfraRequest) (*ListProvidersResponse, error)
+	GetZone(context.Context, *GetObjectRequest) (*Zone, error)
+	GetNetwork(context.Context, *GetObjectRequest) (*Network, error)
+	GetProvider(context.Context, *GetObjectRequest) (*Provider, error)
 	// DeleteInfra deletes an unused zone, network or provider, or an unattached kept disk and its data. The kind is zones,
 	// networks, providers or disks. Disks are named PROVIDER/ID.
 	DeleteInfra(context.Context, *DeleteInfraRequest) (*WriteResponse, error)
@@ -1665,6 +1730,10 @@ type InfraServiceServer interface {
 	LoseProvider(context.Context, *LoseProviderRequest) (*LoseProviderResponse, error)
 	// ListRecords returns all DNS records that the servers serve.
 	ListRecords(context.Context, *ListRecordsRequest) (*ListRecordsResponse, error)
+	// PutRecord sets the static DNS records of one name, and leaves the rest of the zone as it is.
+	PutRecord(context.Context, *PutRecordRequest) (*WriteResponse, error)
+	// DeleteRecord deletes the static DNS records of one name.
+	DeleteRecord(context.Context, *DeleteRecordRequest) (*WriteResponse, error)
 	// ListZoneKeys returns the public DNSSEC keys of the zones.
 	ListZoneKeys(context.Context, *ListZoneKeysRequest) (*ListZoneKeysResponse, error)
 	// RollZoneKey starts a key rollover by publishing a new key alongside the active one.
@@ -1691,6 +1760,15 @@ func (UnimplementedInfraServiceServer) ListNetworks(context.Context, *ListInfraR
 func (UnimplementedInfraServiceServer) ListProviders(context.Context, *ListInfraRequest) (*ListProvidersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListProviders not implemented")
 }
+func (UnimplementedInfraServiceServer) GetZone(context.Context, *GetObjectRequest) (*Zone, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetZone not implemented")
+}
+func (UnimplementedInfraServiceServer) GetNetwork(context.Context, *GetObjectRequest) (*Network, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetNetwork not implemented")
+}
+func (UnimplementedInfraServiceServer) GetProvider(context.Context, *GetObjectRequest) (*Provider, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetProvider not implemented")
+}
 func (UnimplementedInfraServiceServer) DeleteInfra(context.Context, *DeleteInfraRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteInfra not implemented")
 }
@@ -1702,6 +1780,12 @@ func (UnimplementedInfraServiceServer) LoseProvider(context.Context, *LoseProvid
 }
 func (UnimplementedInfraServiceServer) ListRecords(context.Context, *ListRecordsRequest) (*ListRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRecords not implemented")
+}
+func (UnimplementedInfraServiceServer) PutRecord(context.Context, *PutRecordRequest) (*WriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PutRecord not implemented")
+}
+func (UnimplementedInfraServiceServer) DeleteRecord(context.Context, *DeleteRecordRequest) (*WriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteRecord not implemented")
 }
 func (UnimplementedInfraServiceServer) ListZoneKeys(context.Context, *ListZoneKeysRequest) (*ListZoneKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListZoneKeys not implemented")
@@ -1787,6 +1871,60 @@ func _InfraService_ListProviders_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _InfraService_GetZone_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InfraServiceServer).GetZone(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InfraService_GetZone_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InfraServiceServer).GetZone(ctx, req.(*GetObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _InfraService_GetNetwork_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InfraServiceServer).GetNetwork(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InfraService_GetNetwork_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InfraServiceServer).GetNetwork(ctx, req.(*GetObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _InfraService_GetProvider_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InfraServiceServer).GetProvider(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InfraService_GetProvider_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InfraServiceServer).GetProvider(ctx, req.(*GetObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _InfraService_DeleteInfra_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteInfraRequest)
 	if err := dec(in); err != nil {
@@ -1855,6 +1993,42 @@ func _InfraService_ListRecords_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(InfraServiceServer).ListRecords(ctx, req.(*ListRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _InfraService_PutRecord_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PutRecordRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InfraServiceServer).PutRecord(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InfraService_PutRecord_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InfraServiceServer).PutRecord(ctx, req.(*PutRecordRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _InfraService_DeleteRecord_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteRecordRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InfraServiceServer).DeleteRecord(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InfraService_DeleteRecord_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InfraServiceServer).DeleteRecord(ctx, req.(*DeleteRecordRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1933,6 +2107,18 @@ var InfraService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _InfraService_ListProviders_Handler,
 		},
 		{
+			MethodName: "GetZone",
+			Handler:    _InfraService_GetZone_Handler,
+		},
+		{
+			MethodName: "GetNetwork",
+			Handler:    _InfraService_GetNetwork_Handler,
+		},
+		{
+			MethodName: "GetProvider",
+			Handler:    _InfraService_GetProvider_Handler,
+		},
+		{
 			MethodName: "DeleteInfra",
 			Handler:    _InfraService_DeleteInfra_Handler,
 		},
@@ -1947,6 +2133,14 @@ var InfraService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRecords",
 			Handler:    _InfraService_ListRecords_Handler,
+		},
+		{
+			MethodName: "PutRecord",
+			Handler:    _InfraService_PutRecord_Handler,
+		},
+		{
+			MethodName: "DeleteRecord",
+			Handler:    _InfraService_DeleteRecord_Handler,
 		},
 		{
 			MethodName: "ListZoneKeys",
@@ -2377,6 +2571,7 @@ var SecretService_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	WorkflowService_ListWorkflows_FullMethodName    = "/provisionr.v1.WorkflowService/ListWorkflows"
+	WorkflowService_GetWorkflow_FullMethodName      = "/provisionr.v1.WorkflowService/GetWorkflow"
 	WorkflowService_DeleteWorkflow_FullMethodName   = "/provisionr.v1.WorkflowService/DeleteWorkflow"
 	WorkflowService_RunWorkflow_FullMethodName      = "/provisionr.v1.WorkflowService/RunWorkflow"
 	WorkflowService_ListWorkflowRuns_FullMethodName = "/provisionr.v1.WorkflowService/ListWorkflowRuns"
@@ -2393,6 +2588,7 @@ const (
 // WorkflowService starts, inspects and controls workflow runs.
 type WorkflowServiceClient interface {
 	ListWorkflows(ctx context.Context, in *ListWorkflowsRequest, opts ...grpc.CallOption) (*ListWorkflowsResponse, error)
+	GetWorkflow(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Workflow, error)
 	// DeleteWorkflow deletes a workflow. Its runs continue and stay in the history.
 	DeleteWorkflow(ctx context.Context, in *DeleteWorkflowRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// RunWorkflow starts a run and returns at once. The :webhook path reads the request from the query and ignores the body.
@@ -2421,6 +2617,16 @@ func (c *workflowServiceClient) ListWorkflows(ctx context.Context, in *ListWorkf
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListWorkflowsResponse)
 	err := c.cc.Invoke(ctx, WorkflowService_ListWorkflows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *workflowServiceClient) GetWorkflow(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*Workflow, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Workflow)
+	err := c.cc.Invoke(ctx, WorkflowService_GetWorkflow_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2513,6 +2719,7 @@ func (c *workflowServiceClient) SteerWorkflowRun(ctx context.Context, in *SteerW
 // WorkflowService starts, inspects and controls workflow runs.
 type WorkflowServiceServer interface {
 	ListWorkflows(context.Context, *ListWorkflowsRequest) (*ListWorkflowsResponse, error)
+	GetWorkflow(context.Context, *GetObjectRequest) (*Workflow, error)
 	// DeleteWorkflow deletes a workflow. Its runs continue and stay in the history.
 	DeleteWorkflow(context.Context, *DeleteWorkflowRequest) (*WriteResponse, error)
 	// RunWorkflow starts a run and returns at once. The :webhook path reads the request from the query and ignores the body.
@@ -2539,6 +2746,9 @@ type UnimplementedWorkflowServiceServer struct{}
 
 func (UnimplementedWorkflowServiceServer) ListWorkflows(context.Context, *ListWorkflowsRequest) (*ListWorkflowsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListWorkflows not implemented")
+}
+func (UnimplementedWorkflowServiceServer) GetWorkflow(context.Context, *GetObjectRequest) (*Workflow, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetWorkflow not implemented")
 }
 func (UnimplementedWorkflowServiceServer) DeleteWorkflow(context.Context, *DeleteWorkflowRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteWorkflow not implemented")
@@ -2596,6 +2806,24 @@ func _WorkflowService_ListWorkflows_Handler(srv interface{}, ctx context.Context
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(WorkflowServiceServer).ListWorkflows(ctx, req.(*ListWorkflowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _WorkflowService_GetWorkflow_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WorkflowServiceServer).GetWorkflow(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: WorkflowService_GetWorkflow_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WorkflowServiceServer).GetWorkflow(ctx, req.(*GetObjectRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2729,6 +2957,10 @@ var WorkflowService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListWorkflows",
 			Handler:    _WorkflowService_ListWorkflows_Handler,
+		},
+		{
+			MethodName: "GetWorkflow",
+			Handler:    _WorkflowService_GetWorkflow_Handler,
 		},
 		{
 			MethodName: "DeleteWorkflow",

@@ -193,12 +193,17 @@ type Command struct {
 	//	*Command_ReplaceMachine
 	//	*Command_RemoveMachine
 	//	*Command_Revoke
+	//	*Command_SetRecord
 	//	*Command_StartRun
 	//	*Command_AdvanceRun
 	//	*Command_AnswerGate
 	//	*Command_SteerRun
 	//	*Command_SeeTriggers
-	Kind          isCommand_Kind `protobuf_oneof:"kind"`
+	Kind isCommand_Kind `protobuf_oneof:"kind"`
+	// If set, the command is refused unless this holds.
+	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
+	// A hash of the API request. A request is refused if its ID was used before with another fingerprint.
+	Fingerprint   []byte `protobuf:"bytes,201,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -573,6 +578,15 @@ func (x *Command) GetRevoke() *Revoke {
 	return nil
 }
 
+func (x *Command) GetSetRecord() *SetRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetRecord); ok {
+			return x.SetRecord
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetStartRun() *StartRun {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_StartRun); ok {
@@ -614,6 +628,20 @@ func (x *Command) GetSeeTriggers() *SeeTriggers {
 		if x, ok := x.Kind.(*Command_SeeTriggers); ok {
 			return x.SeeTriggers
 		}
+	}
+	return nil
+}
+
+func (x *Command) GetPrecondition() *Precondition {
+	if x != nil {
+		return x.Precondition
+	}
+	return nil
+}
+
+func (x *Command) GetFingerprint() []byte {
+	if x != nil {
+		return x.Fingerprint
 	}
 	return nil
 }
@@ -770,6 +798,10 @@ type Command_Revoke struct {
 	Revoke *Revoke `protobuf:"bytes,37,opt,name=revoke,proto3,oneof"`
 }
 
+type Command_SetRecord struct {
+	SetRecord *SetRecord `protobuf:"bytes,47,opt,name=set_record,json=setRecord,proto3,oneof"`
+}
+
 type Command_StartRun struct {
 	StartRun *StartRun `protobuf:"bytes,50,opt,name=start_run,json=startRun,proto3,oneof"`
 }
@@ -864,6 +896,8 @@ func (*Command_RemoveMachine) isCommand_Kind() {}
 
 func (*Command_Revoke) isCommand_Kind() {}
 
+func (*Command_SetRecord) isCommand_Kind() {}
+
 func (*Command_StartRun) isCommand_Kind() {}
 
 func (*Command_AdvanceRun) isCommand_Kind() {}
@@ -873,6 +907,138 @@ func (*Command_AnswerGate) isCommand_Kind() {}
 func (*Command_SteerRun) isCommand_Kind() {}
 
 func (*Command_SeeTriggers) isCommand_Kind() {}
+
+// Precondition requires that an object exists or, with absent, that it does not.
+type Precondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lower-case plural kind, for example pools.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// If there are any, the object must have one of these versions.
+	Versions      []*v1.Version `protobuf:"bytes,3,rep,name=versions,proto3" json:"versions,omitempty"`
+	Absent        bool          `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Precondition) Reset() {
+	*x = Precondition{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Precondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Precondition) ProtoMessage() {}
+
+func (x *Precondition) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
+func (*Precondition) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Precondition) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Precondition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Precondition) GetVersions() []*v1.Version {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *Precondition) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
+}
+
+// SetRecord replaces the static records of one name in a zone, or deletes them if record is unset.
+type SetRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Record        *v1.StaticRecord       `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRecord) Reset() {
+	*x = SetRecord{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRecord) ProtoMessage() {}
+
+func (x *SetRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRecord.ProtoReflect.Descriptor instead.
+func (*SetRecord) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SetRecord) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *SetRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetRecord) GetRecord() *v1.StaticRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
 
 // InitCluster is the first command of a cluster.
 type InitCluster struct {
@@ -885,7 +1051,7 @@ type InitCluster struct {
 
 func (x *InitCluster) Reset() {
 	*x = InitCluster{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	mi := &file_raftlog_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1063,7 @@ func (x *InitCluster) String() string {
 func (*InitCluster) ProtoMessage() {}
 
 func (x *InitCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	mi := &file_raftlog_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1076,7 @@ func (x *InitCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitCluster.ProtoReflect.Descriptor instead.
 func (*InitCluster) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *InitCluster) GetCluster() *v1.Cluster {
@@ -936,7 +1102,7 @@ type PutMember struct {
 
 func (x *PutMember) Reset() {
 	*x = PutMember{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[4]
+	mi := &file_raftlog_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1114,7 @@ func (x *PutMember) String() string {
 func (*PutMember) ProtoMessage() {}
 
 func (x *PutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[4]
+	mi := &file_raftlog_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1127,7 @@ func (x *PutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMember.ProtoReflect.Descriptor instead.
 func (*PutMember) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PutMember) GetMember() *v1.Member {
@@ -980,7 +1146,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[5]
+	mi := &file_raftlog_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1158,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[5]
+	mi := &file_raftlog_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1171,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemoveMember) GetName() string {
@@ -1026,7 +1192,7 @@ type LoseMachines struct {
 
 func (x *LoseMachines) Reset() {
 	*x = LoseMachines{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[6]
+	mi := &file_raftlog_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1038,7 +1204,7 @@ func (x *LoseMachines) String() string {
 func (*LoseMachines) ProtoMessage() {}
 
 func (x *LoseMachines) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[6]
+	mi := &file_raftlog_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1051,7 +1217,7 @@ func (x *LoseMachines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseMachines.ProtoReflect.Descriptor instead.
 func (*LoseMachines) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LoseMachines) GetProvider() string {
@@ -1073,7 +1239,7 @@ type ApplyObjects struct {
 
 func (x *ApplyObjects) Reset() {
 	*x = ApplyObjects{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[7]
+	mi := &file_raftlog_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1251,7 @@ func (x *ApplyObjects) String() string {
 func (*ApplyObjects) ProtoMessage() {}
 
 func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[7]
+	mi := &file_raftlog_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1264,7 @@ func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjects.ProtoReflect.Descriptor instead.
 func (*ApplyObjects) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ApplyObjects) GetObjects() []*v1.Object {
@@ -1127,7 +1293,7 @@ type DeleteObject struct {
 
 func (x *DeleteObject) Reset() {
 	*x = DeleteObject{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1305,7 @@ func (x *DeleteObject) String() string {
 func (*DeleteObject) ProtoMessage() {}
 
 func (x *DeleteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1318,7 @@ func (x *DeleteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObject.ProtoReflect.Descriptor instead.
 func (*DeleteObject) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteObject) GetKind() string {
@@ -1179,7 +1345,7 @@ type ScalePool struct {
 
 func (x *ScalePool) Reset() {
 	*x = ScalePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[9]
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1357,7 @@ func (x *ScalePool) String() string {
 func (*ScalePool) ProtoMessage() {}
 
 func (x *ScalePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[9]
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1370,7 @@ func (x *ScalePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePool.ProtoReflect.Descriptor instead.
 func (*ScalePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScalePool) GetName() string {
@@ -1237,7 +1403,7 @@ type CreateMachine struct {
 
 func (x *CreateMachine) Reset() {
 	*x = CreateMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1415,7 @@ func (x *CreateMachine) String() string {
 func (*CreateMachine) ProtoMessage() {}
 
 func (x *CreateMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1428,7 @@ func (x *CreateMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMachine.ProtoReflect.Descriptor instead.
 func (*CreateMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateMachine) GetId() string {
@@ -1314,7 +1480,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1492,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1505,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HandOver) GetSlot() string {
@@ -1381,7 +1547,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1559,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1572,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -1434,7 +1600,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1612,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1625,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -1490,7 +1656,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1668,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1681,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -1551,7 +1717,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1729,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1742,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -1612,7 +1778,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1790,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1803,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EndTurn) GetId() string {
@@ -1682,7 +1848,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1860,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1873,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -1785,7 +1951,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1963,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1976,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -1837,7 +2003,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +2015,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +2028,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -1885,7 +2051,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2063,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2076,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -1948,7 +2114,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2126,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2139,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -2026,7 +2192,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2204,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2217,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -2130,7 +2296,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2308,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2321,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -2191,7 +2357,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2369,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2382,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -2251,7 +2417,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2263,7 +2429,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2276,7 +2442,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -2317,7 +2483,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2495,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2508,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetPhase) GetId() string {
@@ -2442,7 +2608,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2620,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2633,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BindKey) GetId() string {
@@ -2508,7 +2674,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2686,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2699,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Quarantine) GetId() string {
@@ -2560,7 +2726,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +2738,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +2751,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -2617,7 +2783,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2795,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2808,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -2689,7 +2855,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2867,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2880,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -2745,7 +2911,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2923,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2936,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Authority) GetId() string {
@@ -2824,7 +2990,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2836,7 +3002,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2849,7 +3015,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -2877,7 +3043,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +3055,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +3068,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -2953,7 +3119,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +3131,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +3144,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3012,7 +3178,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3190,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3203,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -3058,7 +3224,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3070,7 +3236,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3083,7 +3249,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -3104,7 +3270,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3282,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3295,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -3160,7 +3326,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3338,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3351,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -3229,7 +3395,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3241,7 +3407,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3254,7 +3420,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JoinToken) GetId() string {
@@ -3294,7 +3460,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3472,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3485,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -3340,7 +3506,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3518,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3531,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -3398,7 +3564,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3410,7 +3576,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3423,7 +3589,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3447,7 +3613,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3625,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3638,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Revocation) GetId() string {
@@ -3505,7 +3671,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3517,7 +3683,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3530,7 +3696,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -3551,7 +3717,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3729,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3742,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -3603,7 +3769,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3781,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3794,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -3649,7 +3815,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3661,7 +3827,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3674,7 +3840,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BootStage) GetId() string {
@@ -3713,7 +3879,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3891,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3904,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -3913,7 +4079,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4091,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4104,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -3964,13 +4130,14 @@ type AppliedRequest struct {
 	ErrorKind     string `protobuf:"bytes,3,opt,name=error_kind,json=errorKind,proto3" json:"error_kind,omitempty"`
 	ErrorMessage  string `protobuf:"bytes,4,opt,name=error_message,json=errorMessage,proto3" json:"error_message,omitempty"`
 	ErrorHint     string `protobuf:"bytes,5,opt,name=error_hint,json=errorHint,proto3" json:"error_hint,omitempty"`
+	Fingerprint   []byte `protobuf:"bytes,10,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4149,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4162,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -4033,6 +4200,13 @@ func (x *AppliedRequest) GetErrorHint() string {
 	return ""
 }
 
+func (x *AppliedRequest) GetFingerprint() []byte {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
 var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 
 const file_raftlog_v1_log_proto_rawDesc = "" +
@@ -4046,7 +4220,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\x8f\x15\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xbb\x16\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -4093,15 +4267,28 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x04\xb0\xed\x18\x05H\x00R\fsteerRollout\x12K\n" +
 	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x04\xb0\xed\x18\x05H\x00R\x0ereplaceMachine\x12H\n" +
 	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x04\xb0\xed\x18\x05H\x00R\rremoveMachine\x122\n" +
-	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeB\x04\xb0\xed\x18\x05H\x00R\x06revoke\x129\n" +
+	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeB\x04\xb0\xed\x18\x05H\x00R\x06revoke\x12<\n" +
+	"\n" +
+	"set_record\x18/ \x01(\v2\x15.raftlog.v1.SetRecordB\x04\xb0\xed\x18\x05H\x00R\tsetRecord\x129\n" +
 	"\tstart_run\x182 \x01(\v2\x14.raftlog.v1.StartRunB\x04\xb0\xed\x18\x05H\x00R\bstartRun\x12?\n" +
 	"\vadvance_run\x183 \x01(\v2\x16.raftlog.v1.AdvanceRunB\x04\xb0\xed\x18\x05H\x00R\n" +
 	"advanceRun\x12?\n" +
 	"\vanswer_gate\x184 \x01(\v2\x16.raftlog.v1.AnswerGateB\x04\xb0\xed\x18\x05H\x00R\n" +
 	"answerGate\x129\n" +
 	"\tsteer_run\x185 \x01(\v2\x14.raftlog.v1.SteerRunB\x04\xb0\xed\x18\x05H\x00R\bsteerRun\x12B\n" +
-	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersB\x04\xb0\xed\x18\x05H\x00R\vseeTriggersB\x06\n" +
-	"\x04kind\"p\n" +
+	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersB\x04\xb0\xed\x18\x05H\x00R\vseeTriggers\x12C\n" +
+	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
+	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
+	"\x04kind\"\x82\x01\n" +
+	"\fPrecondition\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x122\n" +
+	"\bversions\x18\x03 \x03(\v2\x16.provisionr.v1.VersionR\bversions\x12\x16\n" +
+	"\x06absent\x18\x04 \x01(\bR\x06absent\"h\n" +
+	"\tSetRecord\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x123\n" +
+	"\x06record\x18\x03 \x01(\v2\x1b.provisionr.v1.StaticRecordR\x06record\"p\n" +
 	"\vInitCluster\x120\n" +
 	"\acluster\x18\x01 \x01(\v2\x16.provisionr.v1.ClusterR\acluster\x12/\n" +
 	"\aobjects\x18\x02 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\":\n" +
@@ -4327,7 +4514,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x03row\"Z\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xb5\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xd7\x01\n" +
 	"\x0eAppliedRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12\x1d\n" +
@@ -4335,7 +4522,9 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"error_kind\x18\x03 \x01(\tR\terrorKind\x12#\n" +
 	"\rerror_message\x18\x04 \x01(\tR\ferrorMessage\x12\x1d\n" +
 	"\n" +
-	"error_hint\x18\x05 \x01(\tR\terrorHintB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
+	"error_hint\x18\x05 \x01(\tR\terrorHint\x12 \n" +
+	"\vfingerprint\x18\n" +
+	" \x01(\fR\vfingerprintB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
 
 var (
 	file_raftlog_v1_log_proto_rawDescOnce sync.Once
@@ -4349,183 +4538,190 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: raftlog.v1.Entry
 	(*Request)(nil),               // 1: raftlog.v1.Request
 	(*Command)(nil),               // 2: raftlog.v1.Command
-	(*InitCluster)(nil),           // 3: raftlog.v1.InitCluster
-	(*PutMember)(nil),             // 4: raftlog.v1.PutMember
-	(*RemoveMember)(nil),          // 5: raftlog.v1.RemoveMember
-	(*LoseMachines)(nil),          // 6: raftlog.v1.LoseMachines
-	(*ApplyObjects)(nil),          // 7: raftlog.v1.ApplyObjects
-	(*DeleteObject)(nil),          // 8: raftlog.v1.DeleteObject
-	(*ScalePool)(nil),             // 9: raftlog.v1.ScalePool
-	(*CreateMachine)(nil),         // 10: raftlog.v1.CreateMachine
-	(*HandOver)(nil),              // 11: raftlog.v1.HandOver
-	(*RecordNotice)(nil),          // 12: raftlog.v1.RecordNotice
-	(*AdoptMachine)(nil),          // 13: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),     // 14: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),             // 15: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),               // 16: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),          // 17: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),        // 18: raftlog.v1.ReplaceMachine
-	(*RemoveMachine)(nil),         // 19: raftlog.v1.RemoveMachine
-	(*StartRun)(nil),              // 20: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),           // 21: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),            // 22: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),            // 23: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),              // 24: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),           // 25: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),              // 26: raftlog.v1.SetPhase
-	(*BindKey)(nil),               // 27: raftlog.v1.BindKey
-	(*Quarantine)(nil),            // 28: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),           // 29: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),         // 30: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),           // 31: raftlog.v1.RecordEvent
-	(*Authority)(nil),             // 32: raftlog.v1.Authority
-	(*PutAuthority)(nil),          // 33: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),             // 34: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),          // 35: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),            // 36: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),         // 37: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),             // 38: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),           // 39: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),             // 40: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),          // 41: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),          // 42: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),       // 43: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),            // 44: raftlog.v1.Revocation
-	(*Revoke)(nil),                // 45: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),      // 46: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),         // 47: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),             // 48: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),        // 49: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 50: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),        // 51: raftlog.v1.AppliedRequest
-	nil,                           // 52: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil), // 53: google.protobuf.Timestamp
-	(*v1.Caller)(nil),             // 54: provisionr.v1.Caller
-	(*v1.Cluster)(nil),            // 55: provisionr.v1.Cluster
-	(*v1.Object)(nil),             // 56: provisionr.v1.Object
-	(*v1.Member)(nil),             // 57: provisionr.v1.Member
-	(*v1.Notice)(nil),             // 58: provisionr.v1.Notice
-	(*v1.WorkflowRun)(nil),        // 59: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 60: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 61: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 62: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 63: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 64: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 65: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 66: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 67: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 68: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 69: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 70: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 71: provisionr.v1.ZoneKey
-	(*v1.Version)(nil),            // 72: provisionr.v1.Version
+	(*Precondition)(nil),          // 3: raftlog.v1.Precondition
+	(*SetRecord)(nil),             // 4: raftlog.v1.SetRecord
+	(*InitCluster)(nil),           // 5: raftlog.v1.InitCluster
+	(*PutMember)(nil),             // 6: raftlog.v1.PutMember
+	(*RemoveMember)(nil),          // 7: raftlog.v1.RemoveMember
+	(*LoseMachines)(nil),          // 8: raftlog.v1.LoseMachines
+	(*ApplyObjects)(nil),          // 9: raftlog.v1.ApplyObjects
+	(*DeleteObject)(nil),          // 10: raftlog.v1.DeleteObject
+	(*ScalePool)(nil),             // 11: raftlog.v1.ScalePool
+	(*CreateMachine)(nil),         // 12: raftlog.v1.CreateMachine
+	(*HandOver)(nil),              // 13: raftlog.v1.HandOver
+	(*RecordNotice)(nil),          // 14: raftlog.v1.RecordNotice
+	(*AdoptMachine)(nil),          // 15: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),     // 16: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),             // 17: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),               // 18: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),          // 19: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),        // 20: raftlog.v1.ReplaceMachine
+	(*RemoveMachine)(nil),         // 21: raftlog.v1.RemoveMachine
+	(*StartRun)(nil),              // 22: raftlog.v1.StartRun
+	(*SeeTriggers)(nil),           // 23: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),            // 24: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),            // 25: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),              // 26: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),           // 27: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),              // 28: raftlog.v1.SetPhase
+	(*BindKey)(nil),               // 29: raftlog.v1.BindKey
+	(*Quarantine)(nil),            // 30: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),           // 31: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),         // 32: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),           // 33: raftlog.v1.RecordEvent
+	(*Authority)(nil),             // 34: raftlog.v1.Authority
+	(*PutAuthority)(nil),          // 35: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),             // 36: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),          // 37: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),            // 38: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),         // 39: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),             // 40: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),           // 41: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),             // 42: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),          // 43: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),          // 44: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),       // 45: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),            // 46: raftlog.v1.Revocation
+	(*Revoke)(nil),                // 47: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),      // 48: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),         // 49: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),             // 50: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),        // 51: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 52: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),        // 53: raftlog.v1.AppliedRequest
+	nil,                           // 54: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil), // 55: google.protobuf.Timestamp
+	(*v1.Caller)(nil),             // 56: provisionr.v1.Caller
+	(*v1.Version)(nil),            // 57: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),       // 58: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),            // 59: provisionr.v1.Cluster
+	(*v1.Object)(nil),             // 60: provisionr.v1.Object
+	(*v1.Member)(nil),             // 61: provisionr.v1.Member
+	(*v1.Notice)(nil),             // 62: provisionr.v1.Notice
+	(*v1.WorkflowRun)(nil),        // 63: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),            // 64: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),         // 65: provisionr.v1.MachineRun
+	(*v1.Event)(nil),              // 66: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),     // 67: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),      // 68: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                 // 69: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),       // 70: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),        // 71: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),              // 72: provisionr.v1.Proof
+	(*v1.Facts)(nil),              // 73: provisionr.v1.Facts
+	(*v1.Secret)(nil),             // 74: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),            // 75: provisionr.v1.ZoneKey
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,  // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	53, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	54, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	55, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	56, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	2,  // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
-	3,  // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
-	4,  // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
-	5,  // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
-	7,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
-	8,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
-	9,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
-	10, // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	25, // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	26, // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	27, // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	28, // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	29, // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	30, // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	31, // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	33, // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	35, // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	41, // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	42, // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	43, // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	46, // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	47, // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	48, // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	11, // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	12, // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	13, // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	38, // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	39, // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	36, // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	37, // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	6,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	14, // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	15, // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	16, // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	17, // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	18, // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	19, // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	45, // 40: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	20, // 41: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	22, // 42: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	23, // 43: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	24, // 44: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	21, // 45: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	55, // 46: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	56, // 47: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	57, // 48: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	56, // 49: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	58, // 50: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	53, // 51: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	53, // 52: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	59, // 53: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	53, // 54: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	60, // 55: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	61, // 56: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	62, // 57: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	63, // 58: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	64, // 59: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	53, // 60: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	65, // 61: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	65, // 62: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	53, // 63: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	66, // 64: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	53, // 65: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	67, // 66: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	68, // 67: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	62, // 68: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	69, // 69: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	62, // 70: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	53, // 71: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	32, // 72: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	52, // 73: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	34, // 74: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	70, // 75: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	71, // 76: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	71, // 77: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	70, // 78: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	53, // 79: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	53, // 80: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	40, // 81: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	53, // 82: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	44, // 83: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	50, // 84: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	55, // 85: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	56, // 86: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	68, // 87: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	32, // 88: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	34, // 89: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	40, // 90: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	51, // 91: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	44, // 92: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	72, // 93: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	72, // 94: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	95, // [95:95] is the sub-list for method output_type
-	95, // [95:95] is the sub-list for method input_type
-	95, // [95:95] is the sub-list for extension type_name
-	95, // [95:95] is the sub-list for extension extendee
-	0,  // [0:95] is the sub-list for field type_name
+	5,  // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
+	6,  // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
+	7,  // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
+	9,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
+	10, // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
+	11, // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
+	12, // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
+	27, // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	28, // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	29, // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	30, // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	31, // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	32, // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	33, // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	35, // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	37, // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	43, // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	44, // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	45, // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	48, // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	49, // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	50, // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	13, // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	14, // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	15, // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	40, // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	41, // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	38, // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	39, // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	8,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	16, // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	17, // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	18, // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	19, // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	20, // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	21, // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	47, // 40: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	4,  // 41: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	22, // 42: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	24, // 43: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	25, // 44: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	26, // 45: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	23, // 46: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	3,  // 47: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	57, // 48: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	58, // 49: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	59, // 50: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	60, // 51: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	61, // 52: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	60, // 53: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	62, // 54: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	55, // 55: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	55, // 56: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	63, // 57: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	55, // 58: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	64, // 59: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	65, // 60: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	66, // 61: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	67, // 62: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	68, // 63: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	55, // 64: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	69, // 65: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	69, // 66: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	55, // 67: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	70, // 68: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	55, // 69: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	71, // 70: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	72, // 71: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	66, // 72: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	73, // 73: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	66, // 74: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	55, // 75: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	34, // 76: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	54, // 77: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	36, // 78: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	74, // 79: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	75, // 80: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	75, // 81: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	74, // 82: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	55, // 83: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	55, // 84: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	42, // 85: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	55, // 86: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	46, // 87: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	52, // 88: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	59, // 89: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	60, // 90: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	72, // 91: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	34, // 92: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	36, // 93: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	42, // 94: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	53, // 95: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	46, // 96: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	57, // 97: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	57, // 98: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	99, // [99:99] is the sub-list for method output_type
+	99, // [99:99] is the sub-list for method input_type
+	99, // [99:99] is the sub-list for extension type_name
+	99, // [99:99] is the sub-list for extension extendee
+	0,  // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -4571,15 +4767,16 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_ReplaceMachine)(nil),
 		(*Command_RemoveMachine)(nil),
 		(*Command_Revoke)(nil),
+		(*Command_SetRecord)(nil),
 		(*Command_StartRun)(nil),
 		(*Command_AdvanceRun)(nil),
 		(*Command_AnswerGate)(nil),
 		(*Command_SteerRun)(nil),
 		(*Command_SeeTriggers)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[49].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[19].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[51].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -4597,7 +4794,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
