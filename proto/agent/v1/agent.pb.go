@@ -1202,6 +1202,7 @@ type Ask struct {
 	//
 	//	*Ask_Probe
 	//	*Ask_Preview
+	//	*Ask_ListResources
 	//	*Ask_Upgrade
 	//	*Ask_Reboot
 	//	*Ask_Examine
@@ -1273,6 +1274,15 @@ func (x *Ask) GetPreview() *Preview {
 	return nil
 }
 
+func (x *Ask) GetListResources() *ListResources {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_ListResources); ok {
+			return x.ListResources
+		}
+	}
+	return nil
+}
+
 func (x *Ask) GetUpgrade() *Upgrade {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_Upgrade); ok {
@@ -1321,6 +1331,10 @@ type Ask_Preview struct {
 	Preview *Preview `protobuf:"bytes,3,opt,name=preview,proto3,oneof"`
 }
 
+type Ask_ListResources struct {
+	ListResources *ListResources `protobuf:"bytes,21,opt,name=list_resources,json=listResources,proto3,oneof"`
+}
+
 type Ask_Upgrade struct {
 	Upgrade *Upgrade `protobuf:"bytes,4,opt,name=upgrade,proto3,oneof"`
 }
@@ -1341,6 +1355,8 @@ func (*Ask_Probe) isAsk_Kind() {}
 
 func (*Ask_Preview) isAsk_Kind() {}
 
+func (*Ask_ListResources) isAsk_Kind() {}
+
 func (*Ask_Upgrade) isAsk_Kind() {}
 
 func (*Ask_Reboot) isAsk_Kind() {}
@@ -1358,6 +1374,7 @@ type Answer struct {
 	//
 	//	*Answer_Reached
 	//	*Answer_Preview
+	//	*Answer_Resources
 	//	*Answer_Examination
 	//	*Answer_Task
 	Kind          isAnswer_Kind `protobuf_oneof:"kind"`
@@ -1434,6 +1451,15 @@ func (x *Answer) GetPreview() *PreviewResult {
 	return nil
 }
 
+func (x *Answer) GetResources() *ResourceList {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Resources); ok {
+			return x.Resources
+		}
+	}
+	return nil
+}
+
 func (x *Answer) GetExamination() *Examination {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Examination); ok {
@@ -1465,6 +1491,10 @@ type Answer_Preview struct {
 	Preview *PreviewResult `protobuf:"bytes,4,opt,name=preview,proto3,oneof"`
 }
 
+type Answer_Resources struct {
+	Resources *ResourceList `protobuf:"bytes,21,opt,name=resources,proto3,oneof"`
+}
+
 type Answer_Examination struct {
 	Examination *Examination `protobuf:"bytes,5,opt,name=examination,proto3,oneof"`
 }
@@ -1476,6 +1506,8 @@ type Answer_Task struct {
 func (*Answer_Reached) isAnswer_Kind() {}
 
 func (*Answer_Preview) isAnswer_Kind() {}
+
+func (*Answer_Resources) isAnswer_Kind() {}
 
 func (*Answer_Examination) isAnswer_Kind() {}
 
@@ -1686,6 +1718,88 @@ func (x *PreviewResult) GetChecked() uint32 {
 	return 0
 }
 
+// ListResources asks the agent for the resources that it manages.
+type ListResources struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListResources) Reset() {
+	*x = ListResources{}
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListResources) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListResources) ProtoMessage() {}
+
+func (x *ListResources) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
+func (*ListResources) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+}
+
+type ResourceList struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each resource in apply order, with its current error and its latest difference since the agent started.
+	Resources     []*ResourceChange `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResourceList) Reset() {
+	*x = ResourceList{}
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResourceList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResourceList) ProtoMessage() {}
+
+func (x *ResourceList) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
+func (*ResourceList) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ResourceList) GetResources() []*ResourceChange {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
 // Upgrade asks the agent to replace itself with the binary that has this hash. The agent replies just before it restarts. If the
 // new agent opens no session, the old one is restored and reports the reason.
 type Upgrade struct {
@@ -1698,7 +1812,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1824,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1837,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -1752,7 +1866,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1878,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1891,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Reboot) GetReason() string {
@@ -1816,7 +1930,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1942,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1955,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Task) GetId() string {
@@ -1918,7 +2032,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2044,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2057,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TaskResult) GetState() string {
@@ -2007,7 +2121,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2133,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2146,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -2075,7 +2189,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2201,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2214,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -2129,7 +2243,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2255,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2268,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -2183,7 +2297,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2309,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2322,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -2252,7 +2366,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2378,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2391,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Check) GetName() string {
@@ -2362,7 +2476,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2488,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2501,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -2443,7 +2557,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2569,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2582,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Welcome) GetServer() string {
@@ -2510,7 +2624,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2636,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2649,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -2579,7 +2693,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2705,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2718,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -2630,7 +2744,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2756,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2769,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -2676,7 +2790,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2802,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2815,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Component) GetHash() []byte {
@@ -2764,7 +2878,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2890,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2903,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -2966,7 +3080,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3092,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3105,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *VpnMember) GetName() string {
@@ -3068,7 +3182,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3194,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3207,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -3128,7 +3242,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3140,7 +3254,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3153,7 +3267,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *VpnNode) GetName() string {
@@ -3243,7 +3357,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3369,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3382,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -3326,7 +3440,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3338,7 +3452,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,7 +3465,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -3551,7 +3665,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3677,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3690,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Repository) GetName() string {
@@ -3641,7 +3755,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3767,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3780,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Package) GetName() string {
@@ -3720,7 +3834,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3732,7 +3846,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3745,7 +3859,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Download) GetPath() string {
@@ -3817,7 +3931,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +3943,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +3956,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Group) GetName() string {
@@ -3885,7 +3999,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4011,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4024,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -3945,7 +4059,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3957,7 +4071,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3970,7 +4084,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KernelModule) GetName() string {
@@ -4004,7 +4118,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4130,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4143,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -4062,7 +4176,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4188,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4201,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -4151,7 +4265,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4277,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4290,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -4211,7 +4325,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4223,7 +4337,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4236,7 +4350,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Route) GetTo() string {
@@ -4273,7 +4387,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4399,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4412,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -4351,7 +4465,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4363,7 +4477,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4376,7 +4490,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *File) GetPath() string {
@@ -4530,7 +4644,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4656,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4669,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *User) GetName() string {
@@ -4656,7 +4770,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4782,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4795,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -4727,7 +4841,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4853,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4866,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -4821,7 +4935,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4833,7 +4947,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4846,7 +4960,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -4881,7 +4995,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +5007,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +5020,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Service) GetName() string {
@@ -4969,7 +5083,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4981,7 +5095,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4994,7 +5108,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -5036,7 +5150,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5162,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5175,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Member) GetName() string {
@@ -5157,7 +5271,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5283,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5296,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -5287,7 +5401,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5299,7 +5413,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5312,7 +5426,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -5380,7 +5494,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5506,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5519,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -5431,7 +5545,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5443,7 +5557,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5456,7 +5570,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -5523,7 +5637,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5649,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5662,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -5612,7 +5726,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5738,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5751,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Exec) GetId() string {
@@ -5677,7 +5791,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5803,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5816,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -5728,7 +5842,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5740,7 +5854,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5753,7 +5867,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -5844,7 +5958,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +5970,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +5983,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Verify) GetId() string {
@@ -5888,7 +6002,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +6014,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +6027,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -5999,21 +6113,23 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"report_ack\x18\a \x01(\v2\x13.agent.v1.ReportAckH\x00R\treportAck\x12'\n" +
 	"\x05trust\x18\b \x01(\v2\x0f.agent.v1.TrustH\x00R\x05trust\x12!\n" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03askB\x06\n" +
-	"\x04kind\"\xa5\x02\n" +
+	"\x04kind\"\xe7\x02\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
-	"\apreview\x18\x03 \x01(\v2\x11.agent.v1.PreviewH\x00R\apreview\x12-\n" +
+	"\apreview\x18\x03 \x01(\v2\x11.agent.v1.PreviewH\x00R\apreview\x12@\n" +
+	"\x0elist_resources\x18\x15 \x01(\v2\x17.agent.v1.ListResourcesH\x00R\rlistResources\x12-\n" +
 	"\aupgrade\x18\x04 \x01(\v2\x11.agent.v1.UpgradeH\x00R\aupgrade\x12*\n" +
 	"\x06reboot\x18\x05 \x01(\v2\x10.agent.v1.RebootH\x00R\x06reboot\x12-\n" +
 	"\aexamine\x18\x06 \x01(\v2\x11.agent.v1.ExamineH\x00R\aexamine\x12$\n" +
 	"\x04task\x18\a \x01(\v2\x0e.agent.v1.TaskH\x00R\x04taskB\x06\n" +
-	"\x04kind\"\x83\x02\n" +
+	"\x04kind\"\xbb\x02\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
 	"\areached\x18\x03 \x01(\v2\x13.agent.v1.ReachListH\x00R\areached\x123\n" +
-	"\apreview\x18\x04 \x01(\v2\x17.agent.v1.PreviewResultH\x00R\apreview\x129\n" +
+	"\apreview\x18\x04 \x01(\v2\x17.agent.v1.PreviewResultH\x00R\apreview\x126\n" +
+	"\tresources\x18\x15 \x01(\v2\x16.agent.v1.ResourceListH\x00R\tresources\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
 	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04taskB\x06\n" +
 	"\x04kind\"6\n" +
@@ -6029,7 +6145,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"components\"e\n" +
 	"\rPreviewResult\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.agent.v1.ResourceChangeR\vdifferences\x12\x18\n" +
-	"\achecked\x18\x02 \x01(\rR\achecked\";\n" +
+	"\achecked\x18\x02 \x01(\rR\achecked\"\x0f\n" +
+	"\rListResources\"F\n" +
+	"\fResourceList\x126\n" +
+	"\tresources\x18\x01 \x03(\v2\x18.agent.v1.ResourceChangeR\tresources\";\n" +
 	"\aUpgrade\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\"9\n" +
@@ -6452,7 +6571,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(ProofState)(0),               // 0: agent.v1.ProofState
 	(*ConfirmRequest)(nil),        // 1: agent.v1.ConfirmRequest
@@ -6477,168 +6596,173 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*Probe)(nil),                 // 20: agent.v1.Probe
 	(*Preview)(nil),               // 21: agent.v1.Preview
 	(*PreviewResult)(nil),         // 22: agent.v1.PreviewResult
-	(*Upgrade)(nil),               // 23: agent.v1.Upgrade
-	(*Reboot)(nil),                // 24: agent.v1.Reboot
-	(*Task)(nil),                  // 25: agent.v1.Task
-	(*TaskResult)(nil),            // 26: agent.v1.TaskResult
-	(*TaskFile)(nil),              // 27: agent.v1.TaskFile
-	(*Examine)(nil),               // 28: agent.v1.Examine
-	(*Examination)(nil),           // 29: agent.v1.Examination
-	(*CheckOutcome)(nil),          // 30: agent.v1.CheckOutcome
-	(*Check)(nil),                 // 31: agent.v1.Check
-	(*Hello)(nil),                 // 32: agent.v1.Hello
-	(*Welcome)(nil),               // 33: agent.v1.Welcome
-	(*Desired)(nil),               // 34: agent.v1.Desired
-	(*ComponentRef)(nil),          // 35: agent.v1.ComponentRef
-	(*Want)(nil),                  // 36: agent.v1.Want
-	(*Component)(nil),             // 37: agent.v1.Component
-	(*MachineComponent)(nil),      // 38: agent.v1.MachineComponent
-	(*VpnMember)(nil),             // 39: agent.v1.VpnMember
-	(*VpnComponent)(nil),          // 40: agent.v1.VpnComponent
-	(*VpnNode)(nil),               // 41: agent.v1.VpnNode
-	(*OperatingSystem)(nil),       // 42: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),         // 43: agent.v1.PoolComponent
-	(*Repository)(nil),            // 44: agent.v1.Repository
-	(*Package)(nil),               // 45: agent.v1.Package
-	(*Download)(nil),              // 46: agent.v1.Download
-	(*Group)(nil),                 // 47: agent.v1.Group
-	(*Ssh)(nil),                   // 48: agent.v1.Ssh
-	(*KernelModule)(nil),          // 49: agent.v1.KernelModule
-	(*Swap)(nil),                  // 50: agent.v1.Swap
-	(*Filesystem)(nil),            // 51: agent.v1.Filesystem
-	(*Networking)(nil),            // 52: agent.v1.Networking
-	(*Route)(nil),                 // 53: agent.v1.Route
-	(*OsPolicy)(nil),              // 54: agent.v1.OsPolicy
-	(*File)(nil),                  // 55: agent.v1.File
-	(*User)(nil),                  // 56: agent.v1.User
-	(*Firewall)(nil),              // 57: agent.v1.Firewall
-	(*FirewallRule)(nil),          // 58: agent.v1.FirewallRule
-	(*PortRange)(nil),             // 59: agent.v1.PortRange
-	(*Service)(nil),               // 60: agent.v1.Service
-	(*MemberChunk)(nil),           // 61: agent.v1.MemberChunk
-	(*Member)(nil),                // 62: agent.v1.Member
-	(*Report)(nil),                // 63: agent.v1.Report
-	(*Facts)(nil),                 // 64: agent.v1.Facts
-	(*ReportAck)(nil),             // 65: agent.v1.ReportAck
-	(*Proof)(nil),                 // 66: agent.v1.Proof
-	(*ResourceChange)(nil),        // 67: agent.v1.ResourceChange
-	(*Exec)(nil),                  // 68: agent.v1.Exec
-	(*ExecCancel)(nil),            // 69: agent.v1.ExecCancel
-	(*ExecOutput)(nil),            // 70: agent.v1.ExecOutput
-	(*Verify)(nil),                // 71: agent.v1.Verify
-	(*VerifyDone)(nil),            // 72: agent.v1.VerifyDone
-	nil,                           // 73: agent.v1.Task.EnvironmentEntry
-	nil,                           // 74: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                           // 75: agent.v1.MachineComponent.ProgramsEntry
-	nil,                           // 76: agent.v1.PoolComponent.VariablesEntry
-	nil,                           // 77: agent.v1.PoolComponent.SysctlEntry
-	nil,                           // 78: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil), // 79: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 80: google.protobuf.Duration
+	(*ListResources)(nil),         // 23: agent.v1.ListResources
+	(*ResourceList)(nil),          // 24: agent.v1.ResourceList
+	(*Upgrade)(nil),               // 25: agent.v1.Upgrade
+	(*Reboot)(nil),                // 26: agent.v1.Reboot
+	(*Task)(nil),                  // 27: agent.v1.Task
+	(*TaskResult)(nil),            // 28: agent.v1.TaskResult
+	(*TaskFile)(nil),              // 29: agent.v1.TaskFile
+	(*Examine)(nil),               // 30: agent.v1.Examine
+	(*Examination)(nil),           // 31: agent.v1.Examination
+	(*CheckOutcome)(nil),          // 32: agent.v1.CheckOutcome
+	(*Check)(nil),                 // 33: agent.v1.Check
+	(*Hello)(nil),                 // 34: agent.v1.Hello
+	(*Welcome)(nil),               // 35: agent.v1.Welcome
+	(*Desired)(nil),               // 36: agent.v1.Desired
+	(*ComponentRef)(nil),          // 37: agent.v1.ComponentRef
+	(*Want)(nil),                  // 38: agent.v1.Want
+	(*Component)(nil),             // 39: agent.v1.Component
+	(*MachineComponent)(nil),      // 40: agent.v1.MachineComponent
+	(*VpnMember)(nil),             // 41: agent.v1.VpnMember
+	(*VpnComponent)(nil),          // 42: agent.v1.VpnComponent
+	(*VpnNode)(nil),               // 43: agent.v1.VpnNode
+	(*OperatingSystem)(nil),       // 44: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),         // 45: agent.v1.PoolComponent
+	(*Repository)(nil),            // 46: agent.v1.Repository
+	(*Package)(nil),               // 47: agent.v1.Package
+	(*Download)(nil),              // 48: agent.v1.Download
+	(*Group)(nil),                 // 49: agent.v1.Group
+	(*Ssh)(nil),                   // 50: agent.v1.Ssh
+	(*KernelModule)(nil),          // 51: agent.v1.KernelModule
+	(*Swap)(nil),                  // 52: agent.v1.Swap
+	(*Filesystem)(nil),            // 53: agent.v1.Filesystem
+	(*Networking)(nil),            // 54: agent.v1.Networking
+	(*Route)(nil),                 // 55: agent.v1.Route
+	(*OsPolicy)(nil),              // 56: agent.v1.OsPolicy
+	(*File)(nil),                  // 57: agent.v1.File
+	(*User)(nil),                  // 58: agent.v1.User
+	(*Firewall)(nil),              // 59: agent.v1.Firewall
+	(*FirewallRule)(nil),          // 60: agent.v1.FirewallRule
+	(*PortRange)(nil),             // 61: agent.v1.PortRange
+	(*Service)(nil),               // 62: agent.v1.Service
+	(*MemberChunk)(nil),           // 63: agent.v1.MemberChunk
+	(*Member)(nil),                // 64: agent.v1.Member
+	(*Report)(nil),                // 65: agent.v1.Report
+	(*Facts)(nil),                 // 66: agent.v1.Facts
+	(*ReportAck)(nil),             // 67: agent.v1.ReportAck
+	(*Proof)(nil),                 // 68: agent.v1.Proof
+	(*ResourceChange)(nil),        // 69: agent.v1.ResourceChange
+	(*Exec)(nil),                  // 70: agent.v1.Exec
+	(*ExecCancel)(nil),            // 71: agent.v1.ExecCancel
+	(*ExecOutput)(nil),            // 72: agent.v1.ExecOutput
+	(*Verify)(nil),                // 73: agent.v1.Verify
+	(*VerifyDone)(nil),            // 74: agent.v1.VerifyDone
+	nil,                           // 75: agent.v1.Task.EnvironmentEntry
+	nil,                           // 76: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                           // 77: agent.v1.MachineComponent.ProgramsEntry
+	nil,                           // 78: agent.v1.PoolComponent.VariablesEntry
+	nil,                           // 79: agent.v1.PoolComponent.SysctlEntry
+	nil,                           // 80: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil), // 81: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 82: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	3,  // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	5,  // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	79, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	79, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	81, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	81, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	14, // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	32, // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	36, // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	63, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	70, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	72, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	34, // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	38, // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	65, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	72, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	74, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	18, // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	33, // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	34, // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	37, // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	68, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	69, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	71, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	65, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	35, // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	36, // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	39, // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	70, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	71, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	73, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	67, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	14, // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	17, // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
 	20, // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
 	21, // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	23, // 22: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	24, // 23: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	28, // 24: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	25, // 25: agent.v1.Ask.task:type_name -> agent.v1.Task
-	19, // 26: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	22, // 27: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	29, // 28: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	26, // 29: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	3,  // 30: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	34, // 31: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	37, // 32: agent.v1.Preview.components:type_name -> agent.v1.Component
-	67, // 33: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	73, // 34: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	80, // 35: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	80, // 36: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	27, // 37: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	79, // 38: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	79, // 39: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	31, // 40: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	30, // 41: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	80, // 42: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	79, // 43: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	79, // 44: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	14, // 45: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	35, // 46: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	42, // 47: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	74, // 48: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	39, // 49: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	75, // 50: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	41, // 51: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	44, // 52: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	45, // 53: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	55, // 54: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	56, // 55: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	80, // 56: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	57, // 57: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	60, // 58: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	76, // 59: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	46, // 60: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	47, // 61: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	48, // 62: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	77, // 63: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	49, // 64: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	50, // 65: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	51, // 66: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	52, // 67: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	54, // 68: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	5,  // 69: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	31, // 70: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	78, // 71: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	53, // 72: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	58, // 73: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	58, // 74: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	59, // 75: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	62, // 76: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	66, // 77: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	67, // 78: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	64, // 79: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	0,  // 80: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	79, // 81: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	80, // 82: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	11, // 83: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	12, // 84: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	15, // 85: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	1,  // 86: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	4,  // 87: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	7,  // 88: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	9,  // 89: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	13, // 90: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	13, // 91: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	16, // 92: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	2,  // 93: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	6,  // 94: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	8,  // 95: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	10, // 96: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	90, // [90:97] is the sub-list for method output_type
-	83, // [83:90] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	23, // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	25, // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	26, // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	30, // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	27, // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
+	19, // 27: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	22, // 28: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	24, // 29: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	31, // 30: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	28, // 31: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	3,  // 32: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	36, // 33: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	39, // 34: agent.v1.Preview.components:type_name -> agent.v1.Component
+	69, // 35: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	69, // 36: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	75, // 37: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	82, // 38: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	82, // 39: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	29, // 40: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	81, // 41: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	81, // 42: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	33, // 43: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	32, // 44: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	82, // 45: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	81, // 46: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	81, // 47: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	14, // 48: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	37, // 49: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	44, // 50: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	76, // 51: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	41, // 52: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	77, // 53: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	43, // 54: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	46, // 55: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	47, // 56: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	57, // 57: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	58, // 58: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	82, // 59: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	59, // 60: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	62, // 61: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	78, // 62: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	48, // 63: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	49, // 64: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	50, // 65: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	79, // 66: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	51, // 67: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	52, // 68: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	53, // 69: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	54, // 70: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	56, // 71: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	5,  // 72: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	33, // 73: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	80, // 74: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	55, // 75: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	60, // 76: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	60, // 77: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	61, // 78: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	64, // 79: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	68, // 80: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	69, // 81: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	66, // 82: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	0,  // 83: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	81, // 84: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	82, // 85: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	11, // 86: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	12, // 87: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	15, // 88: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	1,  // 89: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	4,  // 90: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	7,  // 91: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	9,  // 92: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	13, // 93: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	13, // 94: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	16, // 95: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	2,  // 96: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	6,  // 97: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	8,  // 98: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	10, // 99: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	93, // [93:100] is the sub-list for method output_type
+	86, // [86:93] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -6668,6 +6792,7 @@ func file_agent_v1_agent_proto_init() {
 	file_agent_v1_agent_proto_msgTypes[16].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
 		(*Ask_Preview)(nil),
+		(*Ask_ListResources)(nil),
 		(*Ask_Upgrade)(nil),
 		(*Ask_Reboot)(nil),
 		(*Ask_Examine)(nil),
@@ -6676,10 +6801,11 @@ func file_agent_v1_agent_proto_init() {
 	file_agent_v1_agent_proto_msgTypes[17].OneofWrappers = []any{
 		(*Answer_Reached)(nil),
 		(*Answer_Preview)(nil),
+		(*Answer_Resources)(nil),
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[54].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[56].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -6687,10 +6813,10 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Directory)(nil),
 		(*File_Secret)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[55].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[59].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[62].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[69].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[57].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[61].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[64].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[71].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -6702,7 +6828,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   78,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

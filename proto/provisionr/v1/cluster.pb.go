@@ -299,7 +299,13 @@ type MemberStatus struct {
 	// Why the member's latest backup attempt failed. Empty if it succeeded.
 	BackupError string `protobuf:"bytes,11,opt,name=backup_error,json=backupError,proto3" json:"backup_error,omitempty"`
 	// Why the member cannot write its audit trail. Empty if it can.
-	AuditError    string `protobuf:"bytes,12,opt,name=audit_error,json=auditError,proto3" json:"audit_error,omitempty"`
+	AuditError string `protobuf:"bytes,12,opt,name=audit_error,json=auditError,proto3" json:"audit_error,omitempty"`
+	// The size of the file system that holds the member's data, and the space available on it.
+	DiskSizeBytes      uint64 `protobuf:"varint,30,opt,name=disk_size_bytes,json=diskSizeBytes,proto3" json:"disk_size_bytes,omitempty"`
+	DiskAvailableBytes uint64 `protobuf:"varint,31,opt,name=disk_available_bytes,json=diskAvailableBytes,proto3" json:"disk_available_bytes,omitempty"`
+	// The number of DNS queries that the member received in each of the last 60 minutes, oldest first. The last minute is still
+	// running.
+	DnsQueries    []uint64 `protobuf:"varint,32,rep,packed,name=dns_queries,json=dnsQueries,proto3" json:"dns_queries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -418,6 +424,27 @@ func (x *MemberStatus) GetAuditError() string {
 	return ""
 }
 
+func (x *MemberStatus) GetDiskSizeBytes() uint64 {
+	if x != nil {
+		return x.DiskSizeBytes
+	}
+	return 0
+}
+
+func (x *MemberStatus) GetDiskAvailableBytes() uint64 {
+	if x != nil {
+		return x.DiskAvailableBytes
+	}
+	return 0
+}
+
+func (x *MemberStatus) GetDnsQueries() []uint64 {
+	if x != nil {
+		return x.DnsQueries
+	}
+	return nil
+}
+
 var File_provisionr_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_cluster_proto_rawDesc = "" +
@@ -456,7 +483,7 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"nameServer\x1a?\n" +
 	"\x11NetworkHostsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcb\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x04\n" +
 	"\fMemberStatus\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\bR\x06leader\x12\x14\n" +
@@ -472,7 +499,11 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"lastBackup\x12!\n" +
 	"\fbackup_error\x18\v \x01(\tR\vbackupError\x12\x1f\n" +
 	"\vaudit_error\x18\f \x01(\tR\n" +
-	"auditErrorBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"auditError\x12&\n" +
+	"\x0fdisk_size_bytes\x18\x1e \x01(\x04R\rdiskSizeBytes\x120\n" +
+	"\x14disk_available_bytes\x18\x1f \x01(\x04R\x12diskAvailableBytes\x12\x1f\n" +
+	"\vdns_queries\x18  \x03(\x04R\n" +
+	"dnsQueriesBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_cluster_proto_rawDescOnce sync.Once

@@ -700,6 +700,159 @@ func (x *ApplyResponse) GetMachines() []*Machine {
 	return nil
 }
 
+type MeasureClocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeasureClocksRequest) Reset() {
+	*x = MeasureClocksRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeasureClocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeasureClocksRequest) ProtoMessage() {}
+
+func (x *MeasureClocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeasureClocksRequest.ProtoReflect.Descriptor instead.
+func (*MeasureClocksRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MeasureClocksRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+type MeasureClocksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by slot number. Machines that did not answer are omitted.
+	Clocks        []*ClockOffset `protobuf:"bytes,1,rep,name=clocks,proto3" json:"clocks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeasureClocksResponse) Reset() {
+	*x = MeasureClocksResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeasureClocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeasureClocksResponse) ProtoMessage() {}
+
+func (x *MeasureClocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeasureClocksResponse.ProtoReflect.Descriptor instead.
+func (*MeasureClocksResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MeasureClocksResponse) GetClocks() []*ClockOffset {
+	if x != nil {
+		return x.Clocks
+	}
+	return nil
+}
+
+// ClockOffset is one comparison of a machine's clock with a server's.
+type ClockOffset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The machine's slot name.
+	Machine string `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	// Positive if the machine's clock is ahead.
+	Offset *durationpb.Duration `protobuf:"bytes,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The largest possible error of the offset: half of the round-trip time.
+	Uncertainty   *durationpb.Duration `protobuf:"bytes,3,opt,name=uncertainty,proto3" json:"uncertainty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockOffset) Reset() {
+	*x = ClockOffset{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockOffset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockOffset) ProtoMessage() {}
+
+func (x *ClockOffset) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockOffset.ProtoReflect.Descriptor instead.
+func (*ClockOffset) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ClockOffset) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *ClockOffset) GetOffset() *durationpb.Duration {
+	if x != nil {
+		return x.Offset
+	}
+	return nil
+}
+
+func (x *ClockOffset) GetUncertainty() *durationpb.Duration {
+	if x != nil {
+		return x.Uncertainty
+	}
+	return nil
+}
+
 type ListReachRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Consistency Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
@@ -718,7 +871,7 @@ type ListReachRequest struct {
 
 func (x *ListReachRequest) Reset() {
 	*x = ListReachRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[10]
+	mi := &file_provisionr_v1_services_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +883,7 @@ func (x *ListReachRequest) String() string {
 func (*ListReachRequest) ProtoMessage() {}
 
 func (x *ListReachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[10]
+	mi := &file_provisionr_v1_services_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +896,7 @@ func (x *ListReachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReachRequest.ProtoReflect.Descriptor instead.
 func (*ListReachRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListReachRequest) GetConsistency() Consistency {
@@ -792,7 +945,7 @@ type ListReachResponse struct {
 
 func (x *ListReachResponse) Reset() {
 	*x = ListReachResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[11]
+	mi := &file_provisionr_v1_services_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +957,7 @@ func (x *ListReachResponse) String() string {
 func (*ListReachResponse) ProtoMessage() {}
 
 func (x *ListReachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[11]
+	mi := &file_provisionr_v1_services_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +970,7 @@ func (x *ListReachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReachResponse.ProtoReflect.Descriptor instead.
 func (*ListReachResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListReachResponse) GetReaches() []*Reach {
@@ -857,7 +1010,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[12]
+	mi := &file_provisionr_v1_services_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +1022,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[12]
+	mi := &file_provisionr_v1_services_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +1035,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Reach) GetFrom() string {
@@ -964,7 +1117,7 @@ type ListPoolsRequest struct {
 
 func (x *ListPoolsRequest) Reset() {
 	*x = ListPoolsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[13]
+	mi := &file_provisionr_v1_services_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1129,7 @@ func (x *ListPoolsRequest) String() string {
 func (*ListPoolsRequest) ProtoMessage() {}
 
 func (x *ListPoolsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[13]
+	mi := &file_provisionr_v1_services_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1142,7 @@ func (x *ListPoolsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPoolsRequest.ProtoReflect.Descriptor instead.
 func (*ListPoolsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListPoolsRequest) GetConsistency() Consistency {
@@ -1060,7 +1213,7 @@ type ListPoolsResponse struct {
 
 func (x *ListPoolsResponse) Reset() {
 	*x = ListPoolsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[14]
+	mi := &file_provisionr_v1_services_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1072,7 +1225,7 @@ func (x *ListPoolsResponse) String() string {
 func (*ListPoolsResponse) ProtoMessage() {}
 
 func (x *ListPoolsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[14]
+	mi := &file_provisionr_v1_services_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1085,7 +1238,7 @@ func (x *ListPoolsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPoolsResponse.ProtoReflect.Descriptor instead.
 func (*ListPoolsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListPoolsResponse) GetPools() []*Pool {
@@ -1121,7 +1274,7 @@ type GetPoolRequest struct {
 
 func (x *GetPoolRequest) Reset() {
 	*x = GetPoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[15]
+	mi := &file_provisionr_v1_services_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1286,7 @@ func (x *GetPoolRequest) String() string {
 func (*GetPoolRequest) ProtoMessage() {}
 
 func (x *GetPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[15]
+	mi := &file_provisionr_v1_services_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1299,7 @@ func (x *GetPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPoolRequest.ProtoReflect.Descriptor instead.
 func (*GetPoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetPoolRequest) GetName() string {
@@ -1187,7 +1340,7 @@ type DeletePoolRequest struct {
 
 func (x *DeletePoolRequest) Reset() {
 	*x = DeletePoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[16]
+	mi := &file_provisionr_v1_services_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1352,7 @@ func (x *DeletePoolRequest) String() string {
 func (*DeletePoolRequest) ProtoMessage() {}
 
 func (x *DeletePoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[16]
+	mi := &file_provisionr_v1_services_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1365,7 @@ func (x *DeletePoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePoolRequest.ProtoReflect.Descriptor instead.
 func (*DeletePoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeletePoolRequest) GetName() string {
@@ -1240,7 +1393,7 @@ type ScalePoolRequest struct {
 
 func (x *ScalePoolRequest) Reset() {
 	*x = ScalePoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[17]
+	mi := &file_provisionr_v1_services_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1405,7 @@ func (x *ScalePoolRequest) String() string {
 func (*ScalePoolRequest) ProtoMessage() {}
 
 func (x *ScalePoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[17]
+	mi := &file_provisionr_v1_services_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1418,7 @@ func (x *ScalePoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePoolRequest.ProtoReflect.Descriptor instead.
 func (*ScalePoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ScalePoolRequest) GetName() string {
@@ -1299,7 +1452,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[18]
+	mi := &file_provisionr_v1_services_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1464,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[18]
+	mi := &file_provisionr_v1_services_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1477,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WriteResponse) GetVersion() *Version {
@@ -1344,7 +1497,7 @@ type ListProofsRequest struct {
 
 func (x *ListProofsRequest) Reset() {
 	*x = ListProofsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[19]
+	mi := &file_provisionr_v1_services_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1509,7 @@ func (x *ListProofsRequest) String() string {
 func (*ListProofsRequest) ProtoMessage() {}
 
 func (x *ListProofsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[19]
+	mi := &file_provisionr_v1_services_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1522,7 @@ func (x *ListProofsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProofsRequest.ProtoReflect.Descriptor instead.
 func (*ListProofsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListProofsRequest) GetPool() string {
@@ -1397,7 +1550,7 @@ type VerifyPoolRequest struct {
 
 func (x *VerifyPoolRequest) Reset() {
 	*x = VerifyPoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	mi := &file_provisionr_v1_services_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1562,7 @@ func (x *VerifyPoolRequest) String() string {
 func (*VerifyPoolRequest) ProtoMessage() {}
 
 func (x *VerifyPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	mi := &file_provisionr_v1_services_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1575,7 @@ func (x *VerifyPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPoolRequest.ProtoReflect.Descriptor instead.
 func (*VerifyPoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *VerifyPoolRequest) GetPool() string {
@@ -1450,7 +1603,7 @@ type ListProofsResponse struct {
 
 func (x *ListProofsResponse) Reset() {
 	*x = ListProofsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	mi := &file_provisionr_v1_services_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1615,7 @@ func (x *ListProofsResponse) String() string {
 func (*ListProofsResponse) ProtoMessage() {}
 
 func (x *ListProofsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	mi := &file_provisionr_v1_services_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1628,7 @@ func (x *ListProofsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProofsResponse.ProtoReflect.Descriptor instead.
 func (*ListProofsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListProofsResponse) GetProofs() []*Proof {
@@ -1516,7 +1669,7 @@ type ListRolloutsRequest struct {
 
 func (x *ListRolloutsRequest) Reset() {
 	*x = ListRolloutsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[22]
+	mi := &file_provisionr_v1_services_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1681,7 @@ func (x *ListRolloutsRequest) String() string {
 func (*ListRolloutsRequest) ProtoMessage() {}
 
 func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[22]
+	mi := &file_provisionr_v1_services_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1694,7 @@ func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsRequest.ProtoReflect.Descriptor instead.
 func (*ListRolloutsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListRolloutsRequest) GetConsistency() Consistency {
@@ -1591,7 +1744,7 @@ type ListRolloutsResponse struct {
 
 func (x *ListRolloutsResponse) Reset() {
 	*x = ListRolloutsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[23]
+	mi := &file_provisionr_v1_services_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1756,7 @@ func (x *ListRolloutsResponse) String() string {
 func (*ListRolloutsResponse) ProtoMessage() {}
 
 func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[23]
+	mi := &file_provisionr_v1_services_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1769,7 @@ func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsResponse.ProtoReflect.Descriptor instead.
 func (*ListRolloutsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListRolloutsResponse) GetRollouts() []*RolloutStatus {
@@ -1650,7 +1803,7 @@ type GetRolloutRequest struct {
 
 func (x *GetRolloutRequest) Reset() {
 	*x = GetRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[24]
+	mi := &file_provisionr_v1_services_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1815,7 @@ func (x *GetRolloutRequest) String() string {
 func (*GetRolloutRequest) ProtoMessage() {}
 
 func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[24]
+	mi := &file_provisionr_v1_services_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1828,7 @@ func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRolloutRequest.ProtoReflect.Descriptor instead.
 func (*GetRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetRolloutRequest) GetPool() string {
@@ -1729,7 +1882,7 @@ type RolloutStatus struct {
 
 func (x *RolloutStatus) Reset() {
 	*x = RolloutStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[25]
+	mi := &file_provisionr_v1_services_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1894,7 @@ func (x *RolloutStatus) String() string {
 func (*RolloutStatus) ProtoMessage() {}
 
 func (x *RolloutStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[25]
+	mi := &file_provisionr_v1_services_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1907,7 @@ func (x *RolloutStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutStatus.ProtoReflect.Descriptor instead.
 func (*RolloutStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RolloutStatus) GetPool() string {
@@ -1881,7 +2034,7 @@ type Remedy struct {
 
 func (x *Remedy) Reset() {
 	*x = Remedy{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[26]
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +2046,7 @@ func (x *Remedy) String() string {
 func (*Remedy) ProtoMessage() {}
 
 func (x *Remedy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[26]
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2059,7 @@ func (x *Remedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy.ProtoReflect.Descriptor instead.
 func (*Remedy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Remedy) GetCommand() string {
@@ -1946,7 +2099,7 @@ type RolloutMachine struct {
 
 func (x *RolloutMachine) Reset() {
 	*x = RolloutMachine{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[27]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2111,7 @@ func (x *RolloutMachine) String() string {
 func (*RolloutMachine) ProtoMessage() {}
 
 func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[27]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2124,7 @@ func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutMachine.ProtoReflect.Descriptor instead.
 func (*RolloutMachine) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{27}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RolloutMachine) GetMachine() string {
@@ -2042,7 +2195,7 @@ type PauseRolloutRequest struct {
 
 func (x *PauseRolloutRequest) Reset() {
 	*x = PauseRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[28]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2207,7 @@ func (x *PauseRolloutRequest) String() string {
 func (*PauseRolloutRequest) ProtoMessage() {}
 
 func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[28]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2220,7 @@ func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRolloutRequest.ProtoReflect.Descriptor instead.
 func (*PauseRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{28}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PauseRolloutRequest) GetPool() string {
@@ -2107,7 +2260,7 @@ type ResumeRolloutRequest struct {
 
 func (x *ResumeRolloutRequest) Reset() {
 	*x = ResumeRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2272,7 @@ func (x *ResumeRolloutRequest) String() string {
 func (*ResumeRolloutRequest) ProtoMessage() {}
 
 func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2285,7 @@ func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRolloutRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ResumeRolloutRequest) GetPool() string {
@@ -2174,7 +2327,7 @@ type AbortRolloutRequest struct {
 
 func (x *AbortRolloutRequest) Reset() {
 	*x = AbortRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2339,7 @@ func (x *AbortRolloutRequest) String() string {
 func (*AbortRolloutRequest) ProtoMessage() {}
 
 func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2352,7 @@ func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRolloutRequest.ProtoReflect.Descriptor instead.
 func (*AbortRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AbortRolloutRequest) GetPool() string {
@@ -2236,7 +2389,7 @@ type SteerRolloutResponse struct {
 
 func (x *SteerRolloutResponse) Reset() {
 	*x = SteerRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2401,7 @@ func (x *SteerRolloutResponse) String() string {
 func (*SteerRolloutResponse) ProtoMessage() {}
 
 func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2414,7 @@ func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRolloutResponse.ProtoReflect.Descriptor instead.
 func (*SteerRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SteerRolloutResponse) GetChanged() bool {
@@ -2301,7 +2454,7 @@ type UndoRolloutRequest struct {
 
 func (x *UndoRolloutRequest) Reset() {
 	*x = UndoRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2466,7 @@ func (x *UndoRolloutRequest) String() string {
 func (*UndoRolloutRequest) ProtoMessage() {}
 
 func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2479,7 @@ func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutRequest.ProtoReflect.Descriptor instead.
 func (*UndoRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UndoRolloutRequest) GetPool() string {
@@ -2378,7 +2531,7 @@ type UndoRolloutResponse struct {
 
 func (x *UndoRolloutResponse) Reset() {
 	*x = UndoRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2543,7 @@ func (x *UndoRolloutResponse) String() string {
 func (*UndoRolloutResponse) ProtoMessage() {}
 
 func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2556,7 @@ func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutResponse.ProtoReflect.Descriptor instead.
 func (*UndoRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UndoRolloutResponse) GetTo() uint64 {
@@ -2444,7 +2597,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2609,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2622,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListRevisionsRequest) GetPool() string {
@@ -2496,7 +2649,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2661,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2674,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -2558,7 +2711,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2723,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2736,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevisionInfo) GetGeneration() uint64 {
@@ -2649,7 +2802,7 @@ type DiffRevisionsRequest struct {
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2661,7 +2814,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2674,7 +2827,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DiffRevisionsRequest) GetPool() string {
@@ -2717,7 +2870,7 @@ type DiffRevisionsResponse struct {
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +2882,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +2895,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -2785,7 +2938,7 @@ type UpgradeAgentsRequest struct {
 
 func (x *UpgradeAgentsRequest) Reset() {
 	*x = UpgradeAgentsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2797,7 +2950,7 @@ func (x *UpgradeAgentsRequest) String() string {
 func (*UpgradeAgentsRequest) ProtoMessage() {}
 
 func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2810,7 +2963,7 @@ func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UpgradeAgentsRequest) GetSelector() string {
@@ -2842,7 +2995,7 @@ type UpgradeAgentsResponse struct {
 
 func (x *UpgradeAgentsResponse) Reset() {
 	*x = UpgradeAgentsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +3007,7 @@ func (x *UpgradeAgentsResponse) String() string {
 func (*UpgradeAgentsResponse) ProtoMessage() {}
 
 func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +3020,7 @@ func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpgradeAgentsResponse) GetMachine() string {
@@ -2909,7 +3062,7 @@ type RebootMachineRequest struct {
 
 func (x *RebootMachineRequest) Reset() {
 	*x = RebootMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3074,7 @@ func (x *RebootMachineRequest) String() string {
 func (*RebootMachineRequest) ProtoMessage() {}
 
 func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3087,7 @@ func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootMachineRequest.ProtoReflect.Descriptor instead.
 func (*RebootMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RebootMachineRequest) GetName() string {
@@ -2971,7 +3124,7 @@ type ReplaceMachineRequest struct {
 
 func (x *ReplaceMachineRequest) Reset() {
 	*x = ReplaceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3136,7 @@ func (x *ReplaceMachineRequest) String() string {
 func (*ReplaceMachineRequest) ProtoMessage() {}
 
 func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3149,7 @@ func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachineRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReplaceMachineRequest) GetName() string {
@@ -3039,7 +3192,7 @@ type RemoveMachineRequest struct {
 
 func (x *RemoveMachineRequest) Reset() {
 	*x = RemoveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3051,7 +3204,7 @@ func (x *RemoveMachineRequest) String() string {
 func (*RemoveMachineRequest) ProtoMessage() {}
 
 func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3064,7 +3217,7 @@ func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemoveMachineRequest) GetName() string {
@@ -3102,7 +3255,7 @@ type RemoveMachineResponse struct {
 
 func (x *RemoveMachineResponse) Reset() {
 	*x = RemoveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3267,7 @@ func (x *RemoveMachineResponse) String() string {
 func (*RemoveMachineResponse) ProtoMessage() {}
 
 func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3280,7 @@ func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveMachineResponse) GetLosses() []string {
@@ -3171,7 +3324,7 @@ type AdoptMachineRequest struct {
 
 func (x *AdoptMachineRequest) Reset() {
 	*x = AdoptMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3336,7 @@ func (x *AdoptMachineRequest) String() string {
 func (*AdoptMachineRequest) ProtoMessage() {}
 
 func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3349,7 @@ func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineRequest.ProtoReflect.Descriptor instead.
 func (*AdoptMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AdoptMachineRequest) GetName() string {
@@ -3231,7 +3384,7 @@ type AdoptMachineResponse struct {
 
 func (x *AdoptMachineResponse) Reset() {
 	*x = AdoptMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3396,7 @@ func (x *AdoptMachineResponse) String() string {
 func (*AdoptMachineResponse) ProtoMessage() {}
 
 func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3409,7 @@ func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineResponse.ProtoReflect.Descriptor instead.
 func (*AdoptMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdoptMachineResponse) GetCommand() string {
@@ -3298,7 +3451,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3463,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3476,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -3408,7 +3561,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3420,7 +3573,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3433,7 +3586,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -3467,7 +3620,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3632,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3645,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -3509,6 +3662,142 @@ func (x *GetMachineRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+type ListResourcesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In apply order, at most 512.
+	Resources     []*ResourceStatus `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListResourcesResponse) Reset() {
+	*x = ListResourcesResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListResourcesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListResourcesResponse) ProtoMessage() {}
+
+func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
+func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+// ResourceStatus is a resource that an agent manages.
+type ResourceStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The resource as KIND/NAME, for example file//etc/motd.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// The latest difference that the agent has found since it started, with secrets redacted.
+	Diff string `protobuf:"bytes,2,opt,name=diff,proto3" json:"diff,omitempty"`
+	// When that difference was found.
+	At *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`
+	// True if that difference was caused by something other than a new desired state.
+	Drift bool `protobuf:"varint,4,opt,name=drift,proto3" json:"drift,omitempty"`
+	// True if that difference still exists.
+	Differs bool `protobuf:"varint,5,opt,name=differs,proto3" json:"differs,omitempty"`
+	// Why the resource is not as desired now.
+	Error         string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResourceStatus) Reset() {
+	*x = ResourceStatus{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResourceStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResourceStatus) ProtoMessage() {}
+
+func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
+func (*ResourceStatus) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ResourceStatus) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *ResourceStatus) GetDiff() string {
+	if x != nil {
+		return x.Diff
+	}
+	return ""
+}
+
+func (x *ResourceStatus) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *ResourceStatus) GetDrift() bool {
+	if x != nil {
+		return x.Drift
+	}
+	return false
+}
+
+func (x *ResourceStatus) GetDiffers() bool {
+	if x != nil {
+		return x.Differs
+	}
+	return false
+}
+
+func (x *ResourceStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type DeleteMachineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3519,7 +3808,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +3820,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +3833,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -3577,7 +3866,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3878,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3891,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -3650,7 +3939,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3951,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3964,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -3777,7 +4066,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +4078,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +4091,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -3867,7 +4156,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3879,7 +4168,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3892,7 +4181,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -3949,7 +4238,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3961,7 +4250,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3974,7 +4263,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -4000,7 +4289,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4012,7 +4301,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4025,7 +4314,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -4044,7 +4333,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4056,7 +4345,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4069,7 +4358,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -4090,7 +4379,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4391,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4404,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -4142,7 +4431,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4154,7 +4443,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4167,7 +4456,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -4203,7 +4492,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +4504,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +4517,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -4290,7 +4579,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4591,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4604,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -4343,7 +4632,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4355,7 +4644,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4368,7 +4657,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -4401,7 +4690,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4702,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4715,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -4446,7 +4735,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4747,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4760,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -4500,7 +4789,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +4801,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +4814,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -4562,7 +4851,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4863,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4876,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -4632,7 +4921,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4933,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4946,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -4728,7 +5017,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +5029,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +5042,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -4810,7 +5099,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +5111,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +5124,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -4871,7 +5160,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4883,7 +5172,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4896,7 +5185,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -4932,7 +5221,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4944,7 +5233,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4957,7 +5246,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -4992,7 +5281,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5293,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5306,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -5051,7 +5340,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5352,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5365,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -5105,7 +5394,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5117,7 +5406,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5130,7 +5419,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -5167,7 +5456,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5179,7 +5468,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5192,7 +5481,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -5235,7 +5524,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5247,7 +5536,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5260,7 +5549,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5317,7 +5606,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5329,7 +5618,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5342,7 +5631,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5380,7 +5669,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5681,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5694,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Record) GetName() string {
@@ -5455,7 +5744,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5467,7 +5756,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5480,7 +5769,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -5524,7 +5813,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5825,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5838,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -5613,7 +5902,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5625,7 +5914,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5638,7 +5927,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -5671,7 +5960,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5683,7 +5972,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5696,7 +5985,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -5716,7 +6005,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5728,7 +6017,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5741,7 +6030,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -5768,7 +6057,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +6069,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +6082,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -5843,7 +6132,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5855,7 +6144,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5868,7 +6157,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -5905,7 +6194,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5917,7 +6206,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5930,7 +6219,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -5965,7 +6254,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5977,7 +6266,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5990,7 +6279,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -6024,7 +6313,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6325,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6338,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -6085,7 +6374,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6386,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6399,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -6167,7 +6456,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6468,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6481,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -6231,7 +6520,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6532,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6545,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -6297,7 +6586,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6598,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6611,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -6353,7 +6642,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6365,7 +6654,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6378,7 +6667,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -6422,7 +6711,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +6723,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +6736,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -6494,7 +6783,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6506,7 +6795,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6519,7 +6808,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -6590,7 +6879,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6602,7 +6891,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6615,7 +6904,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -6653,7 +6942,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6665,7 +6954,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6678,7 +6967,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -6718,7 +7007,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6730,7 +7019,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6743,7 +7032,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -6764,7 +7053,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6776,7 +7065,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6789,7 +7078,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -6827,7 +7116,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6839,7 +7128,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6852,7 +7141,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -6903,7 +7192,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6915,7 +7204,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6928,7 +7217,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -6982,7 +7271,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6994,7 +7283,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7007,7 +7296,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -7078,7 +7367,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7090,7 +7379,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7103,7 +7392,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -7147,7 +7436,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7448,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7461,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -7232,7 +7521,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7244,7 +7533,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7257,7 +7546,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -7347,7 +7636,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7359,7 +7648,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7372,7 +7661,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Removed) GetKind() string {
@@ -7406,7 +7695,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7418,7 +7707,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7431,7 +7720,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -7451,7 +7740,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7463,7 +7752,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7476,7 +7765,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -7500,7 +7789,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7801,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7814,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -7558,7 +7847,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7570,7 +7859,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7583,7 +7872,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -7602,7 +7891,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7614,7 +7903,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7627,7 +7916,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -7655,7 +7944,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7667,7 +7956,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7680,7 +7969,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -7753,7 +8042,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7765,7 +8054,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7778,7 +8067,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -7833,7 +8122,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7845,7 +8134,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7858,7 +8147,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -7878,7 +8167,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7890,7 +8179,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7903,7 +8192,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -7925,7 +8214,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7937,7 +8226,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7950,7 +8239,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -7977,7 +8266,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7989,7 +8278,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8002,7 +8291,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -8020,7 +8309,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8032,7 +8321,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8045,7 +8334,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 type ListMembersResponse struct {
@@ -8057,7 +8346,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8358,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8371,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -8100,7 +8389,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8112,7 +8401,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8125,7 +8414,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 type CreateJoinTokenResponse struct {
@@ -8138,7 +8427,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8150,7 +8439,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8163,7 +8452,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -8192,7 +8481,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8204,7 +8493,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8217,7 +8506,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -8242,7 +8531,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8254,7 +8543,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8267,7 +8556,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 type SnapshotChunk struct {
@@ -8279,7 +8568,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8291,7 +8580,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8304,7 +8593,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -8325,7 +8614,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8337,7 +8626,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8350,7 +8639,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -8379,7 +8668,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8391,7 +8680,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8404,7 +8693,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -8433,7 +8722,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8445,7 +8734,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8458,7 +8747,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -8490,7 +8779,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8502,7 +8791,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8515,7 +8804,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -8529,7 +8818,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8541,7 +8830,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8554,7 +8843,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -8589,7 +8878,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8601,7 +8890,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,7 +8903,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -8663,7 +8952,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8675,7 +8964,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8688,7 +8977,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -8715,7 +9004,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8727,7 +9016,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8740,7 +9029,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -8770,7 +9059,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8782,7 +9071,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8795,7 +9084,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -8829,7 +9118,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8841,7 +9130,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8854,7 +9143,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -8880,7 +9169,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8892,7 +9181,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8905,7 +9194,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -8947,7 +9236,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8959,7 +9248,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8972,7 +9261,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -9005,7 +9294,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9306,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9319,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -9071,7 +9360,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9083,7 +9372,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9096,7 +9385,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -9124,7 +9413,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9136,7 +9425,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9149,7 +9438,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -9224,7 +9513,15 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x122\n" +
 	"\bmachines\x18\n" +
-	" \x03(\v2\x16.provisionr.v1.MachineR\bmachines\"\xc2\x01\n" +
+	" \x03(\v2\x16.provisionr.v1.MachineR\bmachines\"*\n" +
+	"\x14MeasureClocksRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\"K\n" +
+	"\x15MeasureClocksResponse\x122\n" +
+	"\x06clocks\x18\x01 \x03(\v2\x1a.provisionr.v1.ClockOffsetR\x06clocks\"\x97\x01\n" +
+	"\vClockOffset\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\tR\amachine\x121\n" +
+	"\x06offset\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06offset\x12;\n" +
+	"\vuncertainty\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\vuncertainty\"\xc2\x01\n" +
 	"\x10ListReachRequest\x12<\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -9454,7 +9751,16 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x10_next_page_token\"e\n" +
 	"\x11GetMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
-	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"I\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"T\n" +
+	"\x15ListResourcesResponse\x12;\n" +
+	"\tresources\x18\x01 \x03(\v2\x1d.provisionr.v1.ResourceStatusR\tresources\"\xb2\x01\n" +
+	"\x0eResourceStatus\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
+	"\x04diff\x18\x02 \x01(\tR\x04diff\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
+	"\x05drift\x18\x04 \x01(\bR\x05drift\x12\x18\n" +
+	"\adiffers\x18\x05 \x01(\bR\adiffers\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"I\n" +
 	"\x14DeleteMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -9872,7 +10178,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0fManifestService\x12X\n" +
 	"\x04Plan\x12\x1a.provisionr.v1.PlanRequest\x1a\x1b.provisionr.v1.PlanResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r:\x01*\"\b/v1/plan\x12\\\n" +
 	"\x05Apply\x12\x1b.provisionr.v1.ApplyRequest\x1a\x1c.provisionr.v1.ApplyResponse\"\x18\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x0e:\x01*\"\t/v1/apply\x12y\n" +
-	"\fPlanMachines\x12\".provisionr.v1.PlanMachinesRequest\x1a#.provisionr.v1.PlanMachinesResponse\" \xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/plan:machines2\x8a\x06\n" +
+	"\fPlanMachines\x12\".provisionr.v1.PlanMachinesRequest\x1a#.provisionr.v1.PlanMachinesResponse\" \xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/plan:machines2\x8b\a\n" +
 	"\vPoolService\x12e\n" +
 	"\tListPools\x12\x1f.provisionr.v1.ListPoolsRequest\x1a .provisionr.v1.ListPoolsResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/pools\x12[\n" +
 	"\aGetPool\x12\x1d.provisionr.v1.GetPoolRequest\x1a\x13.provisionr.v1.Pool\"\x1c\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/pools/{name}\x12j\n" +
@@ -9882,7 +10188,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"ListProofs\x12 .provisionr.v1.ListProofsRequest\x1a!.provisionr.v1.ListProofsResponse\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/proofs\x12y\n" +
 	"\n" +
-	"VerifyPool\x12 .provisionr.v1.VerifyPoolRequest\x1a!.provisionr.v1.ListProofsResponse\"&\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/pools/{pool}:verify\x12e\n" +
+	"VerifyPool\x12 .provisionr.v1.VerifyPoolRequest\x1a!.provisionr.v1.ListProofsResponse\"&\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/pools/{pool}:verify\x12\x7f\n" +
+	"\rMeasureClocks\x12#.provisionr.v1.MeasureClocksRequest\x1a$.provisionr.v1.MeasureClocksResponse\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/clocks\x12e\n" +
 	"\tListReach\x12\x1f.provisionr.v1.ListReachRequest\x1a .provisionr.v1.ListReachResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/reach2\xbe\b\n" +
 	"\x0eRolloutService\x12q\n" +
 	"\fListRollouts\x12\".provisionr.v1.ListRolloutsRequest\x1a#.provisionr.v1.ListRolloutsResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/rollouts\x12m\n" +
@@ -9893,11 +10200,12 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\fAbortRollout\x12\".provisionr.v1.AbortRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"(\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/rollouts/{pool}:abort\x12}\n" +
 	"\vUndoRollout\x12!.provisionr.v1.UndoRolloutRequest\x1a\".provisionr.v1.UndoRolloutResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/rollouts/{pool}:undo\x12\x85\x01\n" +
 	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\")\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x80\x01\n" +
-	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"$\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xdc\v\n" +
+	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"$\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xe1\f\n" +
 	"\x0eMachineService\x12q\n" +
 	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12g\n" +
 	"\n" +
-	"GetMachine\x12 .provisionr.v1.GetMachineRequest\x1a\x16.provisionr.v1.Machine\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/machines/{name}\x12s\n" +
+	"GetMachine\x12 .provisionr.v1.GetMachineRequest\x1a\x16.provisionr.v1.Machine\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/machines/{name}\x12\x82\x01\n" +
+	"\rListResources\x12 .provisionr.v1.GetMachineRequest\x1a$.provisionr.v1.ListResourcesResponse\")\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/machines/{name}/resources\x12s\n" +
 	"\rDeleteMachine\x12#.provisionr.v1.DeleteMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1f\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x15*\x13/v1/machines/{name}\x12c\n" +
 	"\x04Exec\x12\x1a.provisionr.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse\" \xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/machines:exec0\x01\x12\x81\x01\n" +
 	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x87\x01\n" +
@@ -9994,7 +10302,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_services_proto_rawDescData
 }
 
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 141)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 146)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(*PlanMachinesRequest)(nil),        // 0: provisionr.v1.PlanMachinesRequest
 	(*PlanMachinesResponse)(nil),       // 1: provisionr.v1.PlanMachinesResponse
@@ -10006,470 +10314,484 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*FieldChange)(nil),                // 7: provisionr.v1.FieldChange
 	(*ApplyRequest)(nil),               // 8: provisionr.v1.ApplyRequest
 	(*ApplyResponse)(nil),              // 9: provisionr.v1.ApplyResponse
-	(*ListReachRequest)(nil),           // 10: provisionr.v1.ListReachRequest
-	(*ListReachResponse)(nil),          // 11: provisionr.v1.ListReachResponse
-	(*Reach)(nil),                      // 12: provisionr.v1.Reach
-	(*ListPoolsRequest)(nil),           // 13: provisionr.v1.ListPoolsRequest
-	(*ListPoolsResponse)(nil),          // 14: provisionr.v1.ListPoolsResponse
-	(*GetPoolRequest)(nil),             // 15: provisionr.v1.GetPoolRequest
-	(*DeletePoolRequest)(nil),          // 16: provisionr.v1.DeletePoolRequest
-	(*ScalePoolRequest)(nil),           // 17: provisionr.v1.ScalePoolRequest
-	(*WriteResponse)(nil),              // 18: provisionr.v1.WriteResponse
-	(*ListProofsRequest)(nil),          // 19: provisionr.v1.ListProofsRequest
-	(*VerifyPoolRequest)(nil),          // 20: provisionr.v1.VerifyPoolRequest
-	(*ListProofsResponse)(nil),         // 21: provisionr.v1.ListProofsResponse
-	(*ListRolloutsRequest)(nil),        // 22: provisionr.v1.ListRolloutsRequest
-	(*ListRolloutsResponse)(nil),       // 23: provisionr.v1.ListRolloutsResponse
-	(*GetRolloutRequest)(nil),          // 24: provisionr.v1.GetRolloutRequest
-	(*RolloutStatus)(nil),              // 25: provisionr.v1.RolloutStatus
-	(*Remedy)(nil),                     // 26: provisionr.v1.Remedy
-	(*RolloutMachine)(nil),             // 27: provisionr.v1.RolloutMachine
-	(*PauseRolloutRequest)(nil),        // 28: provisionr.v1.PauseRolloutRequest
-	(*ResumeRolloutRequest)(nil),       // 29: provisionr.v1.ResumeRolloutRequest
-	(*AbortRolloutRequest)(nil),        // 30: provisionr.v1.AbortRolloutRequest
-	(*SteerRolloutResponse)(nil),       // 31: provisionr.v1.SteerRolloutResponse
-	(*UndoRolloutRequest)(nil),         // 32: provisionr.v1.UndoRolloutRequest
-	(*UndoRolloutResponse)(nil),        // 33: provisionr.v1.UndoRolloutResponse
-	(*ListRevisionsRequest)(nil),       // 34: provisionr.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 35: provisionr.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 36: provisionr.v1.RevisionInfo
-	(*DiffRevisionsRequest)(nil),       // 37: provisionr.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil),      // 38: provisionr.v1.DiffRevisionsResponse
-	(*UpgradeAgentsRequest)(nil),       // 39: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 40: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 41: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 42: provisionr.v1.ReplaceMachineRequest
-	(*RemoveMachineRequest)(nil),       // 43: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 44: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 45: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 46: provisionr.v1.AdoptMachineResponse
-	(*ListMachinesRequest)(nil),        // 47: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 48: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 49: provisionr.v1.GetMachineRequest
-	(*DeleteMachineRequest)(nil),       // 50: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 51: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 52: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 53: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 54: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 55: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 56: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 57: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 58: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 59: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 60: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 61: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 62: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 63: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 64: provisionr.v1.AuditProviderResponse
-	(*LoseProviderRequest)(nil),        // 65: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 66: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 67: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 68: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 69: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 70: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 71: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 72: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 73: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 74: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 75: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 76: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 77: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 78: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 79: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 80: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 81: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 82: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 83: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 84: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 85: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 86: provisionr.v1.SecretInfo
-	(*PutSecretRequest)(nil),           // 87: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 88: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 89: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 90: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 91: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 92: provisionr.v1.DeleteWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 93: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 94: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 95: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 96: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 97: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowFilesRequest)(nil),    // 98: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 99: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 100: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 101: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 102: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 103: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 104: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 105: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 106: provisionr.v1.Removed
-	(*SetLogLevelRequest)(nil),         // 107: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 108: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 109: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 110: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 111: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 112: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 113: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 114: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 115: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 116: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 117: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 118: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 119: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 120: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 121: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 122: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 123: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 124: provisionr.v1.SnapshotChunk
-	(*RevokeCertificateRequest)(nil),   // 125: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 126: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 127: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 128: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 129: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 130: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 131: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 132: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 133: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 134: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 135: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 136: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 137: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 138: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 139: provisionr.v1.CreateTokenResponse
-	nil,                                // 140: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 141: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 142: google.protobuf.Duration
-	(*Version)(nil),                    // 143: provisionr.v1.Version
-	(*Machine)(nil),                    // 144: provisionr.v1.Machine
-	(Consistency)(0),                   // 145: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 146: provisionr.v1.Pool
-	(*Proof)(nil),                      // 147: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 148: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 149: provisionr.v1.Caller
-	(Phase)(0),                         // 150: provisionr.v1.Phase
-	(*Zone)(nil),                       // 151: provisionr.v1.Zone
-	(*Network)(nil),                    // 152: provisionr.v1.Network
-	(*Provider)(nil),                   // 153: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 154: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 155: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 156: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 157: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 158: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 159: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 160: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 161: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 162: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 163: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 164: provisionr.v1.MemberStatus
-	(*User)(nil),                       // 165: provisionr.v1.User
-	(*Token)(nil),                      // 166: provisionr.v1.Token
-	(Role)(0),                          // 167: provisionr.v1.Role
+	(*MeasureClocksRequest)(nil),       // 10: provisionr.v1.MeasureClocksRequest
+	(*MeasureClocksResponse)(nil),      // 11: provisionr.v1.MeasureClocksResponse
+	(*ClockOffset)(nil),                // 12: provisionr.v1.ClockOffset
+	(*ListReachRequest)(nil),           // 13: provisionr.v1.ListReachRequest
+	(*ListReachResponse)(nil),          // 14: provisionr.v1.ListReachResponse
+	(*Reach)(nil),                      // 15: provisionr.v1.Reach
+	(*ListPoolsRequest)(nil),           // 16: provisionr.v1.ListPoolsRequest
+	(*ListPoolsResponse)(nil),          // 17: provisionr.v1.ListPoolsResponse
+	(*GetPoolRequest)(nil),             // 18: provisionr.v1.GetPoolRequest
+	(*DeletePoolRequest)(nil),          // 19: provisionr.v1.DeletePoolRequest
+	(*ScalePoolRequest)(nil),           // 20: provisionr.v1.ScalePoolRequest
+	(*WriteResponse)(nil),              // 21: provisionr.v1.WriteResponse
+	(*ListProofsRequest)(nil),          // 22: provisionr.v1.ListProofsRequest
+	(*VerifyPoolRequest)(nil),          // 23: provisionr.v1.VerifyPoolRequest
+	(*ListProofsResponse)(nil),         // 24: provisionr.v1.ListProofsResponse
+	(*ListRolloutsRequest)(nil),        // 25: provisionr.v1.ListRolloutsRequest
+	(*ListRolloutsResponse)(nil),       // 26: provisionr.v1.ListRolloutsResponse
+	(*GetRolloutRequest)(nil),          // 27: provisionr.v1.GetRolloutRequest
+	(*RolloutStatus)(nil),              // 28: provisionr.v1.RolloutStatus
+	(*Remedy)(nil),                     // 29: provisionr.v1.Remedy
+	(*RolloutMachine)(nil),             // 30: provisionr.v1.RolloutMachine
+	(*PauseRolloutRequest)(nil),        // 31: provisionr.v1.PauseRolloutRequest
+	(*ResumeRolloutRequest)(nil),       // 32: provisionr.v1.ResumeRolloutRequest
+	(*AbortRolloutRequest)(nil),        // 33: provisionr.v1.AbortRolloutRequest
+	(*SteerRolloutResponse)(nil),       // 34: provisionr.v1.SteerRolloutResponse
+	(*UndoRolloutRequest)(nil),         // 35: provisionr.v1.UndoRolloutRequest
+	(*UndoRolloutResponse)(nil),        // 36: provisionr.v1.UndoRolloutResponse
+	(*ListRevisionsRequest)(nil),       // 37: provisionr.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 38: provisionr.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 39: provisionr.v1.RevisionInfo
+	(*DiffRevisionsRequest)(nil),       // 40: provisionr.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil),      // 41: provisionr.v1.DiffRevisionsResponse
+	(*UpgradeAgentsRequest)(nil),       // 42: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),      // 43: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),       // 44: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),      // 45: provisionr.v1.ReplaceMachineRequest
+	(*RemoveMachineRequest)(nil),       // 46: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),      // 47: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),        // 48: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),       // 49: provisionr.v1.AdoptMachineResponse
+	(*ListMachinesRequest)(nil),        // 50: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 51: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 52: provisionr.v1.GetMachineRequest
+	(*ListResourcesResponse)(nil),      // 53: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 54: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 55: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 56: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 57: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 58: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 59: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 60: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 61: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 62: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 63: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 64: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 65: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 66: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 67: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 68: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 69: provisionr.v1.AuditProviderResponse
+	(*LoseProviderRequest)(nil),        // 70: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 71: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 72: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 73: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 74: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 75: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 76: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 77: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 78: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 79: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 80: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 81: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 82: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 83: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 84: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 85: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 86: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 87: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 88: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 89: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 90: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 91: provisionr.v1.SecretInfo
+	(*PutSecretRequest)(nil),           // 92: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 93: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 94: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 95: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 96: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 97: provisionr.v1.DeleteWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 98: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 99: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 100: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 101: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 102: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowFilesRequest)(nil),    // 103: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 104: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 105: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 106: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 107: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 108: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 109: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 110: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 111: provisionr.v1.Removed
+	(*SetLogLevelRequest)(nil),         // 112: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 113: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 114: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 115: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 116: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 117: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 118: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 119: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 120: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 121: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 122: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 123: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 124: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 125: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 126: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 127: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 128: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 129: provisionr.v1.SnapshotChunk
+	(*RevokeCertificateRequest)(nil),   // 130: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 131: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 132: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 133: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 134: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 135: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 136: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 137: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 138: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 139: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 140: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 141: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 142: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 143: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 144: provisionr.v1.CreateTokenResponse
+	nil,                                // 145: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 146: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 147: google.protobuf.Duration
+	(*Version)(nil),                    // 148: provisionr.v1.Version
+	(*Machine)(nil),                    // 149: provisionr.v1.Machine
+	(Consistency)(0),                   // 150: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 151: provisionr.v1.Pool
+	(*Proof)(nil),                      // 152: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 153: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 154: provisionr.v1.Caller
+	(Phase)(0),                         // 155: provisionr.v1.Phase
+	(*Zone)(nil),                       // 156: provisionr.v1.Zone
+	(*Network)(nil),                    // 157: provisionr.v1.Network
+	(*Provider)(nil),                   // 158: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 159: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 160: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 161: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 162: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 163: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 164: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 165: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 166: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 167: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 168: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 169: provisionr.v1.MemberStatus
+	(*User)(nil),                       // 170: provisionr.v1.User
+	(*Token)(nil),                      // 171: provisionr.v1.Token
+	(Role)(0),                          // 172: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	141, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	142, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	146, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	147, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	2,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	143, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	148, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	3,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	141, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	146, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	143, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	148, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
 	7,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	141, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	142, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	146, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	147, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
 	6,   // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	143, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	144, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
-	145, // 14: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
-	12,  // 15: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	143, // 16: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	145, // 17: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	142, // 18: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	146, // 19: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	143, // 20: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	145, // 21: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	142, // 22: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	143, // 23: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	145, // 24: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	142, // 25: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	147, // 26: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	144, // 27: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	143, // 28: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	145, // 29: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	25,  // 30: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	143, // 31: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	145, // 32: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	148, // 33: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	149, // 34: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	26,  // 35: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	27,  // 36: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	143, // 37: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	148, // 38: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	148, // 39: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	148, // 40: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	143, // 41: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	6,   // 42: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	143, // 43: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	145, // 44: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	36,  // 45: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	143, // 46: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	148, // 47: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	149, // 48: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	145, // 49: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	7,   // 50: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	143, // 51: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	142, // 52: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	143, // 53: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	144, // 54: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	145, // 55: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	142, // 56: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	144, // 57: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	143, // 58: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	145, // 59: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	142, // 60: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	54,  // 61: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	26,  // 62: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	143, // 63: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	148, // 64: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	145, // 65: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	60,  // 66: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	143, // 67: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	148, // 68: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	67,  // 69: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	143, // 70: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	143, // 71: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	150, // 72: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	145, // 73: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	151, // 74: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	143, // 75: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	152, // 76: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	143, // 77: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	153, // 78: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	143, // 79: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	145, // 80: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 81: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	145, // 82: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	78,  // 83: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	143, // 84: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	155, // 85: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	143, // 86: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	145, // 87: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	156, // 88: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	143, // 89: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	145, // 90: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	86,  // 91: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	143, // 92: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	157, // 93: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	145, // 94: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	91,  // 95: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	143, // 96: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	158, // 97: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	148, // 98: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	140, // 99: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	159, // 100: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	145, // 101: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	159, // 102: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	143, // 103: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	142, // 104: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	145, // 105: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	160, // 106: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	161, // 107: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	143, // 108: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	141, // 109: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	106, // 110: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	143, // 111: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	148, // 112: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	162, // 113: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	145, // 114: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	163, // 115: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	143, // 116: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	149, // 117: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	113, // 118: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	148, // 119: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	148, // 120: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	142, // 121: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	148, // 122: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	164, // 123: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	148, // 124: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	142, // 125: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	148, // 126: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	165, // 127: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	142, // 128: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	166, // 129: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	167, // 130: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	142, // 131: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	166, // 132: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	4,   // 133: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 134: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	0,   // 135: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	13,  // 136: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	15,  // 137: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	16,  // 138: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	17,  // 139: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	19,  // 140: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	20,  // 141: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 142: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	22,  // 143: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	24,  // 144: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	28,  // 145: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	29,  // 146: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	30,  // 147: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	32,  // 148: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	34,  // 149: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	37,  // 150: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	47,  // 151: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	49,  // 152: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	50,  // 153: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	51,  // 154: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	45,  // 155: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	39,  // 156: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	41,  // 157: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	42,  // 158: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	43,  // 159: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	49,  // 160: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	49,  // 161: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	56,  // 162: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	68,  // 163: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	68,  // 164: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	68,  // 165: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	73,  // 166: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	73,  // 167: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	73,  // 168: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	72,  // 169: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	63,  // 170: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	65,  // 171: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	76,  // 172: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	74,  // 173: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	75,  // 174: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	58,  // 175: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	61,  // 176: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	62,  // 177: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	68,  // 178: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	80,  // 179: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	82,  // 180: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	72,  // 181: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	84,  // 182: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	87,  // 183: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	88,  // 184: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	89,  // 185: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	73,  // 186: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	92,  // 187: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	93,  // 188: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	95,  // 189: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	97,  // 190: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	98,  // 191: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	100, // 192: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	101, // 193: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	102, // 194: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	102, // 195: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	104, // 196: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	111, // 197: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	118, // 198: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	120, // 199: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	122, // 200: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	114, // 201: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	116, // 202: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	123, // 203: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	124, // 204: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	107, // 205: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	109, // 206: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	130, // 207: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	132, // 208: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	133, // 209: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	125, // 210: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	126, // 211: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	128, // 212: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	135, // 213: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	137, // 214: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	138, // 215: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	5,   // 216: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 217: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	1,   // 218: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	14,  // 219: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	146, // 220: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	18,  // 221: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	18,  // 222: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 223: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	21,  // 224: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 225: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	23,  // 226: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	25,  // 227: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	31,  // 228: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	31,  // 229: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	31,  // 230: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	33,  // 231: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	35,  // 232: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	38,  // 233: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	48,  // 234: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	144, // 235: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	18,  // 236: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	52,  // 237: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	46,  // 238: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	40,  // 239: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	18,  // 240: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	31,  // 241: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	44,  // 242: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	53,  // 243: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	55,  // 244: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	57,  // 245: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	69,  // 246: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	70,  // 247: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	71,  // 248: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	151, // 249: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	152, // 250: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	153, // 251: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	18,  // 252: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	64,  // 253: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	66,  // 254: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	77,  // 255: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	18,  // 256: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	18,  // 257: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	59,  // 258: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	18,  // 259: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	18,  // 260: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	79,  // 261: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	81,  // 262: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	83,  // 263: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	18,  // 264: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	85,  // 265: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	18,  // 266: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	18,  // 267: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	90,  // 268: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	158, // 269: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	18,  // 270: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	94,  // 271: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	96,  // 272: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	159, // 273: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	99,  // 274: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	159, // 275: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	159, // 276: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	103, // 277: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	161, // 278: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	105, // 279: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	112, // 280: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	119, // 281: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	121, // 282: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	18,  // 283: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	115, // 284: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	117, // 285: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	124, // 286: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	18,  // 287: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	108, // 288: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	110, // 289: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	131, // 290: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	18,  // 291: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	134, // 292: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	18,  // 293: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	127, // 294: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	129, // 295: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	136, // 296: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	139, // 297: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	18,  // 298: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	216, // [216:299] is the sub-list for method output_type
-	133, // [133:216] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	148, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	149, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	12,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
+	147, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	147, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	150, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	15,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
+	148, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	150, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	147, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	151, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	148, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	150, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	147, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	148, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	150, // 27: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	147, // 28: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	152, // 29: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	149, // 30: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	148, // 31: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	150, // 32: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	28,  // 33: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	148, // 34: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	150, // 35: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 36: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	154, // 37: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	29,  // 38: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	30,  // 39: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	148, // 40: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	153, // 41: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	153, // 42: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	153, // 43: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	148, // 44: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	6,   // 45: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	148, // 46: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	150, // 47: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	39,  // 48: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	148, // 49: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	153, // 50: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	154, // 51: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	150, // 52: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	7,   // 53: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	148, // 54: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	147, // 55: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	148, // 56: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	149, // 57: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	150, // 58: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	147, // 59: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	149, // 60: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	148, // 61: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	150, // 62: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	54,  // 63: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	153, // 64: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	147, // 65: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	59,  // 66: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	29,  // 67: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	148, // 68: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	153, // 69: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	150, // 70: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	65,  // 71: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	148, // 72: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	153, // 73: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	72,  // 74: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	148, // 75: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	148, // 76: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	155, // 77: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	150, // 78: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 79: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	148, // 80: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	157, // 81: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	148, // 82: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	158, // 83: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	148, // 84: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	150, // 85: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	159, // 86: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	150, // 87: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	83,  // 88: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	148, // 89: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	160, // 90: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	148, // 91: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	150, // 92: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	161, // 93: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	148, // 94: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	150, // 95: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	91,  // 96: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	148, // 97: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	162, // 98: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	150, // 99: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	96,  // 100: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	148, // 101: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	163, // 102: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	153, // 103: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	145, // 104: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	164, // 105: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	150, // 106: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 107: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	148, // 108: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	147, // 109: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	150, // 110: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	165, // 111: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	166, // 112: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	148, // 113: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	146, // 114: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	111, // 115: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	148, // 116: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	153, // 117: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	167, // 118: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	150, // 119: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	168, // 120: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	148, // 121: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	154, // 122: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	118, // 123: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	153, // 124: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	153, // 125: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	147, // 126: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	153, // 127: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	169, // 128: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	153, // 129: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	147, // 130: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	153, // 131: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	170, // 132: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	147, // 133: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	171, // 134: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	172, // 135: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	147, // 136: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	171, // 137: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	4,   // 138: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 139: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	0,   // 140: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	16,  // 141: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	18,  // 142: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	19,  // 143: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	20,  // 144: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 145: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	23,  // 146: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 147: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	13,  // 148: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	25,  // 149: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	27,  // 150: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	31,  // 151: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	32,  // 152: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	33,  // 153: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	35,  // 154: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	37,  // 155: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	40,  // 156: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	50,  // 157: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	52,  // 158: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	52,  // 159: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 160: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	56,  // 161: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	48,  // 162: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	42,  // 163: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	44,  // 164: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	45,  // 165: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	46,  // 166: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	52,  // 167: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	52,  // 168: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	61,  // 169: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	73,  // 170: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	73,  // 171: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	73,  // 172: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	78,  // 173: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	78,  // 174: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	78,  // 175: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	77,  // 176: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	68,  // 177: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	70,  // 178: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	81,  // 179: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	79,  // 180: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	80,  // 181: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	63,  // 182: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	66,  // 183: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	67,  // 184: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	73,  // 185: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	85,  // 186: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	87,  // 187: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	77,  // 188: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	89,  // 189: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	92,  // 190: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	93,  // 191: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	94,  // 192: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	78,  // 193: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	97,  // 194: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	98,  // 195: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	100, // 196: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	102, // 197: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	103, // 198: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	105, // 199: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	106, // 200: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	107, // 201: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	107, // 202: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	109, // 203: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	116, // 204: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	123, // 205: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	125, // 206: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	127, // 207: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	119, // 208: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	121, // 209: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	128, // 210: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	129, // 211: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	112, // 212: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	114, // 213: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	135, // 214: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	137, // 215: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	138, // 216: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	130, // 217: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	131, // 218: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	133, // 219: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	140, // 220: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	142, // 221: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	143, // 222: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	5,   // 223: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 224: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	1,   // 225: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	17,  // 226: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	151, // 227: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	21,  // 228: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 229: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 230: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	24,  // 231: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 232: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	14,  // 233: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	26,  // 234: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	28,  // 235: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	34,  // 236: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	34,  // 237: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	34,  // 238: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 239: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	38,  // 240: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	41,  // 241: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	51,  // 242: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	149, // 243: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	53,  // 244: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	21,  // 245: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	57,  // 246: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	49,  // 247: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	43,  // 248: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	21,  // 249: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	34,  // 250: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	47,  // 251: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	58,  // 252: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	60,  // 253: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	62,  // 254: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	74,  // 255: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	75,  // 256: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	76,  // 257: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	156, // 258: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	157, // 259: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	158, // 260: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	21,  // 261: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	69,  // 262: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	71,  // 263: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	82,  // 264: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	21,  // 265: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	21,  // 266: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	64,  // 267: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	21,  // 268: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	21,  // 269: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	84,  // 270: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	86,  // 271: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	88,  // 272: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	21,  // 273: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	90,  // 274: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	21,  // 275: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	21,  // 276: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	95,  // 277: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	163, // 278: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	21,  // 279: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	99,  // 280: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	101, // 281: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	164, // 282: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	104, // 283: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	164, // 284: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	164, // 285: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	108, // 286: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	166, // 287: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	110, // 288: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	117, // 289: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	124, // 290: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	126, // 291: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	21,  // 292: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	120, // 293: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	122, // 294: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	129, // 295: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	21,  // 296: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	113, // 297: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	115, // 298: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	136, // 299: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	21,  // 300: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	139, // 301: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	21,  // 302: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	132, // 303: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	134, // 304: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	141, // 305: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	144, // 306: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	21,  // 307: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	223, // [223:308] is the sub-list for method output_type
+	138, // [138:223] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -10487,40 +10809,40 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_pool_proto_init()
 	file_provisionr_v1_vpn_proto_init()
 	file_provisionr_v1_workflow_proto_init()
-	file_provisionr_v1_services_proto_msgTypes[14].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[23].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[48].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[52].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[17].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[26].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[51].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[57].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[69].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[70].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[71].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[77].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[79].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[81].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[74].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[75].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[76].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[82].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[84].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[90].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[96].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[105].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[95].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[101].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[108].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[110].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[131].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[136].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[141].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   141,
+			NumMessages:   146,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -209,13 +209,14 @@ var ManifestService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	PoolService_ListPools_FullMethodName  = "/provisionr.v1.PoolService/ListPools"
-	PoolService_GetPool_FullMethodName    = "/provisionr.v1.PoolService/GetPool"
-	PoolService_DeletePool_FullMethodName = "/provisionr.v1.PoolService/DeletePool"
-	PoolService_ScalePool_FullMethodName  = "/provisionr.v1.PoolService/ScalePool"
-	PoolService_ListProofs_FullMethodName = "/provisionr.v1.PoolService/ListProofs"
-	PoolService_VerifyPool_FullMethodName = "/provisionr.v1.PoolService/VerifyPool"
-	PoolService_ListReach_FullMethodName  = "/provisionr.v1.PoolService/ListReach"
+	PoolService_ListPools_FullMethodName     = "/provisionr.v1.PoolService/ListPools"
+	PoolService_GetPool_FullMethodName       = "/provisionr.v1.PoolService/GetPool"
+	PoolService_DeletePool_FullMethodName    = "/provisionr.v1.PoolService/DeletePool"
+	PoolService_ScalePool_FullMethodName     = "/provisionr.v1.PoolService/ScalePool"
+	PoolService_ListProofs_FullMethodName    = "/provisionr.v1.PoolService/ListProofs"
+	PoolService_VerifyPool_FullMethodName    = "/provisionr.v1.PoolService/VerifyPool"
+	PoolService_MeasureClocks_FullMethodName = "/provisionr.v1.PoolService/MeasureClocks"
+	PoolService_ListReach_FullMethodName     = "/provisionr.v1.PoolService/ListReach"
 )
 
 // PoolServiceClient is the client API for PoolService service.
@@ -233,6 +234,8 @@ type PoolServiceClient interface {
 	ListProofs(ctx context.Context, in *ListProofsRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
 	// VerifyPool reruns all proofs on the pool's connected machines and returns the results.
 	VerifyPool(ctx context.Context, in *VerifyPoolRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
+	// MeasureClocks compares the clocks of up to 64 of the pool's connected machines with that of the server that answers.
+	MeasureClocks(ctx context.Context, in *MeasureClocksRequest, opts ...grpc.CallOption) (*MeasureClocksResponse, error)
 	// ListReach returns which sources can reach which ports, according to the configured host and cloud firewall rules.
 	ListReach(ctx context.Context, in *ListReachRequest, opts ...grpc.CallOption) (*ListReachResponse, error)
 }
@@ -305,6 +308,16 @@ func (c *poolServiceClient) VerifyPool(ctx context.Context, in *VerifyPoolReques
 	return out, nil
 }
 
+func (c *poolServiceClient) MeasureClocks(ctx context.Context, in *MeasureClocksRequest, opts ...grpc.CallOption) (*MeasureClocksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MeasureClocksResponse)
+	err := c.cc.Invoke(ctx, PoolService_MeasureClocks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *poolServiceClient) ListReach(ctx context.Context, in *ListReachRequest, opts ...grpc.CallOption) (*ListReachResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListReachResponse)
@@ -330,6 +343,8 @@ type PoolServiceServer interface {
 	ListProofs(context.Context, *ListProofsRequest) (*ListProofsResponse, error)
 	// VerifyPool reruns all proofs on the pool's connected machines and returns the results.
 	VerifyPool(context.Context, *VerifyPoolRequest) (*ListProofsResponse, error)
+	// MeasureClocks compares the clocks of up to 64 of the pool's connected machines with that of the server that answers.
+	MeasureClocks(context.Context, *MeasureClocksRequest) (*MeasureClocksResponse, error)
 	// ListReach returns which sources can reach which ports, according to the configured host and cloud firewall rules.
 	ListReach(context.Context, *ListReachRequest) (*ListReachResponse, error)
 	mustEmbedUnimplementedPoolServiceServer()
@@ -359,6 +374,9 @@ func (UnimplementedPoolServiceServer) ListProofs(context.Context, *ListProofsReq
 }
 func (UnimplementedPoolServiceServer) VerifyPool(context.Context, *VerifyPoolRequest) (*ListProofsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifyPool not implemented")
+}
+func (UnimplementedPoolServiceServer) MeasureClocks(context.Context, *MeasureClocksRequest) (*MeasureClocksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MeasureClocks not implemented")
 }
 func (UnimplementedPoolServiceServer) ListReach(context.Context, *ListReachRequest) (*ListReachResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListReach not implemented")
@@ -492,6 +510,24 @@ func _PoolService_VerifyPool_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PoolService_MeasureClocks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MeasureClocksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PoolServiceServer).MeasureClocks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PoolService_MeasureClocks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PoolServiceServer).MeasureClocks(ctx, req.(*MeasureClocksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PoolService_ListReach_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListReachRequest)
 	if err := dec(in); err != nil {
@@ -540,6 +576,10 @@ var PoolService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "VerifyPool",
 			Handler:    _PoolService_VerifyPool_Handler,
+		},
+		{
+			MethodName: "MeasureClocks",
+			Handler:    _PoolService_MeasureClocks_Handler,
 		},
 		{
 			MethodName: "ListReach",
@@ -941,6 +981,7 @@ var RolloutService_ServiceDesc = grpc.ServiceDesc{
 const (
 	MachineService_ListMachines_FullMethodName   = "/provisionr.v1.MachineService/ListMachines"
 	MachineService_GetMachine_FullMethodName     = "/provisionr.v1.MachineService/GetMachine"
+	MachineService_ListResources_FullMethodName  = "/provisionr.v1.MachineService/ListResources"
 	MachineService_DeleteMachine_FullMethodName  = "/provisionr.v1.MachineService/DeleteMachine"
 	MachineService_Exec_FullMethodName           = "/provisionr.v1.MachineService/Exec"
 	MachineService_AdoptMachine_FullMethodName   = "/provisionr.v1.MachineService/AdoptMachine"
@@ -962,6 +1003,8 @@ type MachineServiceClient interface {
 	ListMachines(ctx context.Context, in *ListMachinesRequest, opts ...grpc.CallOption) (*ListMachinesResponse, error)
 	// GetMachine finds a machine by its id, slot name or FQDN.
 	GetMachine(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*Machine, error)
+	// ListResources asks a machine's agent which resources it manages, and how it last changed each.
+	ListResources(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListResourcesResponse, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(ctx context.Context, in *DeleteMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// Exec runs a command on machines through their agents and streams its output.
@@ -1009,6 +1052,16 @@ func (c *machineServiceClient) GetMachine(ctx context.Context, in *GetMachineReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Machine)
 	err := c.cc.Invoke(ctx, MachineService_GetMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineServiceClient) ListResources(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListResourcesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListResourcesResponse)
+	err := c.cc.Invoke(ctx, MachineService_ListResources_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1142,6 +1195,8 @@ type MachineServiceServer interface {
 	ListMachines(context.Context, *ListMachinesRequest) (*ListMachinesResponse, error)
 	// GetMachine finds a machine by its id, slot name or FQDN.
 	GetMachine(context.Context, *GetMachineRequest) (*Machine, error)
+	// ListResources asks a machine's agent which resources it manages, and how it last changed each.
+	ListResources(context.Context, *GetMachineRequest) (*ListResourcesResponse, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error)
 	// Exec runs a command on machines through their agents and streams its output.
@@ -1180,6 +1235,9 @@ func (UnimplementedMachineServiceServer) ListMachines(context.Context, *ListMach
 }
 func (UnimplementedMachineServiceServer) GetMachine(context.Context, *GetMachineRequest) (*Machine, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) ListResources(context.Context, *GetMachineRequest) (*ListResourcesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListResources not implemented")
 }
 func (UnimplementedMachineServiceServer) DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteMachine not implemented")
@@ -1264,6 +1322,24 @@ func _MachineService_GetMachine_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MachineServiceServer).GetMachine(ctx, req.(*GetMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MachineService_ListResources_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).ListResources(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_ListResources_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).ListResources(ctx, req.(*GetMachineRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1448,6 +1524,10 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMachine",
 			Handler:    _MachineService_GetMachine_Handler,
+		},
+		{
+			MethodName: "ListResources",
+			Handler:    _MachineService_ListResources_Handler,
 		},
 		{
 			MethodName: "DeleteMachine",
