@@ -46,6 +46,8 @@ func checkKindRules(d *document) {
 	switch o := d.object.Kind.(type) {
 	case *provisionrv1.Object_Pool:
 		checkPool(d, o.Pool)
+	case *provisionrv1.Object_User:
+		checkUser(d, o.User.GetSpec())
 	case *provisionrv1.Object_Zone:
 		checkZone(d, o.Zone.GetSpec())
 	case *provisionrv1.Object_Network:

@@ -75,6 +75,9 @@ func TestEveryMethodHasARole(t *testing.T) {
 	}
 	seen := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("provisionr.v1", func(f protoreflect.FileDescriptor) bool {
+		if f == provisionrv1.File_provisionr_v1_signin_proto {
+			return true
+		}
 		for i := range f.Services().Len() {
 			for j := range f.Services().Get(i).Methods().Len() {
 				m := f.Services().Get(i).Methods().Get(j)

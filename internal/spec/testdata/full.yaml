@@ -166,7 +166,11 @@ spec:
 apiVersion: provisionr/v1
 kind: User
 metadata: {name: ann}
-spec: {role: operator, disabled: true}
+spec:
+  role: operator
+  disabled: true
+  grants: [{pool: zk, role: operator}]
+  oidc: {subjects: [u17], emails: [ann@example.com], groups: [sre]}
 ---
 ---
 apiVersion: provisionr/v1

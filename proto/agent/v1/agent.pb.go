@@ -1207,6 +1207,7 @@ type Ask struct {
 	//	*Ask_Reboot
 	//	*Ask_Examine
 	//	*Ask_Task
+	//	*Ask_Measure
 	Kind          isAsk_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1319,6 +1320,15 @@ func (x *Ask) GetTask() *Task {
 	return nil
 }
 
+func (x *Ask) GetMeasure() *Measure {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_Measure); ok {
+			return x.Measure
+		}
+	}
+	return nil
+}
+
 type isAsk_Kind interface {
 	isAsk_Kind()
 }
@@ -1351,6 +1361,10 @@ type Ask_Task struct {
 	Task *Task `protobuf:"bytes,7,opt,name=task,proto3,oneof"`
 }
 
+type Ask_Measure struct {
+	Measure *Measure `protobuf:"bytes,20,opt,name=measure,proto3,oneof"`
+}
+
 func (*Ask_Probe) isAsk_Kind() {}
 
 func (*Ask_Preview) isAsk_Kind() {}
@@ -1365,6 +1379,8 @@ func (*Ask_Examine) isAsk_Kind() {}
 
 func (*Ask_Task) isAsk_Kind() {}
 
+func (*Ask_Measure) isAsk_Kind() {}
+
 type Answer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1377,6 +1393,7 @@ type Answer struct {
 	//	*Answer_Resources
 	//	*Answer_Examination
 	//	*Answer_Task
+	//	*Answer_Measurement
 	Kind          isAnswer_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1478,6 +1495,15 @@ func (x *Answer) GetTask() *TaskResult {
 	return nil
 }
 
+func (x *Answer) GetMeasurement() *Measurement {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Measurement); ok {
+			return x.Measurement
+		}
+	}
+	return nil
+}
+
 type isAnswer_Kind interface {
 	isAnswer_Kind()
 }
@@ -1503,6 +1529,10 @@ type Answer_Task struct {
 	Task *TaskResult `protobuf:"bytes,6,opt,name=task,proto3,oneof"`
 }
 
+type Answer_Measurement struct {
+	Measurement *Measurement `protobuf:"bytes,20,opt,name=measurement,proto3,oneof"`
+}
+
 func (*Answer_Reached) isAnswer_Kind() {}
 
 func (*Answer_Preview) isAnswer_Kind() {}
@@ -1513,6 +1543,184 @@ func (*Answer_Examination) isAnswer_Kind() {}
 
 func (*Answer_Task) isAnswer_Kind() {}
 
+func (*Answer_Measurement) isAnswer_Kind() {}
+
+// Measure asks the agent for its machine's current resource usage.
+type Measure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Measure) Reset() {
+	*x = Measure{}
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Measure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Measure) ProtoMessage() {}
+
+func (x *Measure) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Measure.ProtoReflect.Descriptor instead.
+func (*Measure) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
+}
+
+type Measurement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The machine's clock.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The load average over one minute.
+	Load                 float64 `protobuf:"fixed64,2,opt,name=load,proto3" json:"load,omitempty"`
+	MemoryBytes          uint64  `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	MemoryAvailableBytes uint64  `protobuf:"varint,4,opt,name=memory_available_bytes,json=memoryAvailableBytes,proto3" json:"memory_available_bytes,omitempty"`
+	// The root file system and the mounted local disks.
+	Filesystems   []*FilesystemUsage `protobuf:"bytes,5,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Measurement) Reset() {
+	*x = Measurement{}
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Measurement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Measurement) ProtoMessage() {}
+
+func (x *Measurement) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Measurement.ProtoReflect.Descriptor instead.
+func (*Measurement) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Measurement) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Measurement) GetLoad() float64 {
+	if x != nil {
+		return x.Load
+	}
+	return 0
+}
+
+func (x *Measurement) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Measurement) GetMemoryAvailableBytes() uint64 {
+	if x != nil {
+		return x.MemoryAvailableBytes
+	}
+	return 0
+}
+
+func (x *Measurement) GetFilesystems() []*FilesystemUsage {
+	if x != nil {
+		return x.Filesystems
+	}
+	return nil
+}
+
+type FilesystemUsage struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Path           string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	SizeBytes      uint64                 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	AvailableBytes uint64                 `protobuf:"varint,3,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *FilesystemUsage) Reset() {
+	*x = FilesystemUsage{}
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilesystemUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilesystemUsage) ProtoMessage() {}
+
+func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilesystemUsage.ProtoReflect.Descriptor instead.
+func (*FilesystemUsage) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *FilesystemUsage) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *FilesystemUsage) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *FilesystemUsage) GetAvailableBytes() uint64 {
+	if x != nil {
+		return x.AvailableBytes
+	}
+	return 0
+}
+
 type ReachList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reached       []*Reach               `protobuf:"bytes,1,rep,name=reached,proto3" json:"reached,omitempty"`
@@ -1522,7 +1730,7 @@ type ReachList struct {
 
 func (x *ReachList) Reset() {
 	*x = ReachList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1742,7 @@ func (x *ReachList) String() string {
 func (*ReachList) ProtoMessage() {}
 
 func (x *ReachList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1755,7 @@ func (x *ReachList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachList.ProtoReflect.Descriptor instead.
 func (*ReachList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReachList) GetReached() []*Reach {
@@ -1568,7 +1776,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1788,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1801,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Probe) GetAddress() string {
@@ -1622,7 +1830,7 @@ type Preview struct {
 
 func (x *Preview) Reset() {
 	*x = Preview{}
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1842,7 @@ func (x *Preview) String() string {
 func (*Preview) ProtoMessage() {}
 
 func (x *Preview) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1855,7 @@ func (x *Preview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preview.ProtoReflect.Descriptor instead.
 func (*Preview) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Preview) GetDesired() *Desired {
@@ -1676,7 +1884,7 @@ type PreviewResult struct {
 
 func (x *PreviewResult) Reset() {
 	*x = PreviewResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1896,7 @@ func (x *PreviewResult) String() string {
 func (*PreviewResult) ProtoMessage() {}
 
 func (x *PreviewResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1909,7 @@ func (x *PreviewResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResult.ProtoReflect.Descriptor instead.
 func (*PreviewResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PreviewResult) GetDifferences() []*ResourceChange {
@@ -1727,7 +1935,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1947,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1960,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 type ResourceList struct {
@@ -1765,7 +1973,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1985,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1998,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -1812,7 +2020,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +2032,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +2045,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -1866,7 +2074,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +2086,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +2099,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Reboot) GetReason() string {
@@ -1930,7 +2138,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2150,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2163,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Task) GetId() string {
@@ -2032,7 +2240,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2252,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2265,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TaskResult) GetState() string {
@@ -2121,7 +2329,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2341,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2354,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -2189,7 +2397,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2409,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2422,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -2243,7 +2451,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2463,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2476,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -2297,7 +2505,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2517,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2530,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -2366,7 +2574,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2586,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2599,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Check) GetName() string {
@@ -2476,7 +2684,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2488,7 +2696,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2501,7 +2709,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -2557,7 +2765,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2777,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2790,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Welcome) GetServer() string {
@@ -2624,7 +2832,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2844,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2857,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -2693,7 +2901,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2913,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2926,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -2744,7 +2952,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2964,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2977,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -2790,7 +2998,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +3010,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +3023,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Component) GetHash() []byte {
@@ -2878,7 +3086,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +3098,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +3111,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -3080,7 +3288,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3300,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3313,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *VpnMember) GetName() string {
@@ -3182,7 +3390,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3194,7 +3402,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3207,7 +3415,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -3242,7 +3450,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3462,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3475,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *VpnNode) GetName() string {
@@ -3357,7 +3565,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3577,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3590,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -3440,7 +3648,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3452,7 +3660,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3465,7 +3673,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -3665,7 +3873,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +3885,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +3898,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Repository) GetName() string {
@@ -3755,7 +3963,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +3975,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +3988,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Package) GetName() string {
@@ -3834,7 +4042,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3846,7 +4054,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3859,7 +4067,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Download) GetPath() string {
@@ -3931,7 +4139,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +4151,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +4164,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Group) GetName() string {
@@ -3999,7 +4207,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4011,7 +4219,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4024,7 +4232,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -4059,7 +4267,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4071,7 +4279,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4084,7 +4292,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *KernelModule) GetName() string {
@@ -4118,7 +4326,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4130,7 +4338,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4143,7 +4351,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -4176,7 +4384,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4188,7 +4396,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4201,7 +4409,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -4265,7 +4473,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4485,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4498,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -4325,7 +4533,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4545,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4558,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Route) GetTo() string {
@@ -4387,7 +4595,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4607,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4620,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -4465,7 +4673,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4685,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4698,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *File) GetPath() string {
@@ -4644,7 +4852,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4656,7 +4864,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4669,7 +4877,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *User) GetName() string {
@@ -4770,7 +4978,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4782,7 +4990,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4795,7 +5003,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -4841,7 +5049,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +5061,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +5074,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -4935,7 +5143,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5155,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5168,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -4995,7 +5203,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5007,7 +5215,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5020,7 +5228,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Service) GetName() string {
@@ -5083,7 +5291,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5303,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5316,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -5150,7 +5358,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5370,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5383,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Member) GetName() string {
@@ -5271,7 +5479,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5491,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5504,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -5401,7 +5609,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5413,7 +5621,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5426,7 +5634,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -5494,7 +5702,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5506,7 +5714,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5519,7 +5727,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -5545,7 +5753,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +5765,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +5778,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -5637,7 +5845,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5649,7 +5857,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5662,7 +5870,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -5726,7 +5934,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5738,7 +5946,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5751,7 +5959,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Exec) GetId() string {
@@ -5791,7 +5999,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5803,7 +6011,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5816,7 +6024,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -5842,7 +6050,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5854,7 +6062,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5867,7 +6075,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -5958,7 +6166,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5970,7 +6178,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5983,7 +6191,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Verify) GetId() string {
@@ -6002,7 +6210,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6222,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6235,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -6113,7 +6321,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"report_ack\x18\a \x01(\v2\x13.agent.v1.ReportAckH\x00R\treportAck\x12'\n" +
 	"\x05trust\x18\b \x01(\v2\x0f.agent.v1.TrustH\x00R\x05trust\x12!\n" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03askB\x06\n" +
-	"\x04kind\"\xe7\x02\n" +
+	"\x04kind\"\x96\x03\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
@@ -6122,8 +6330,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aupgrade\x18\x04 \x01(\v2\x11.agent.v1.UpgradeH\x00R\aupgrade\x12*\n" +
 	"\x06reboot\x18\x05 \x01(\v2\x10.agent.v1.RebootH\x00R\x06reboot\x12-\n" +
 	"\aexamine\x18\x06 \x01(\v2\x11.agent.v1.ExamineH\x00R\aexamine\x12$\n" +
-	"\x04task\x18\a \x01(\v2\x0e.agent.v1.TaskH\x00R\x04taskB\x06\n" +
-	"\x04kind\"\xbb\x02\n" +
+	"\x04task\x18\a \x01(\v2\x0e.agent.v1.TaskH\x00R\x04task\x12-\n" +
+	"\ameasure\x18\x14 \x01(\v2\x11.agent.v1.MeasureH\x00R\ameasureB\x06\n" +
+	"\x04kind\"\xf6\x02\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
@@ -6131,8 +6340,21 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\apreview\x18\x04 \x01(\v2\x17.agent.v1.PreviewResultH\x00R\apreview\x126\n" +
 	"\tresources\x18\x15 \x01(\v2\x16.agent.v1.ResourceListH\x00R\tresources\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
-	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04taskB\x06\n" +
-	"\x04kind\"6\n" +
+	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x129\n" +
+	"\vmeasurement\x18\x14 \x01(\v2\x15.agent.v1.MeasurementH\x00R\vmeasurementB\x06\n" +
+	"\x04kind\"\t\n" +
+	"\aMeasure\"\xe7\x01\n" +
+	"\vMeasurement\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
+	"\x04load\x18\x02 \x01(\x01R\x04load\x12!\n" +
+	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x124\n" +
+	"\x16memory_available_bytes\x18\x04 \x01(\x04R\x14memoryAvailableBytes\x12;\n" +
+	"\vfilesystems\x18\x05 \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"m\n" +
+	"\x0fFilesystemUsage\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12'\n" +
+	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\"6\n" +
 	"\tReachList\x12)\n" +
 	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"7\n" +
 	"\x05Probe\x12\x18\n" +
@@ -6571,7 +6793,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(ProofState)(0),               // 0: agent.v1.ProofState
 	(*ConfirmRequest)(nil),        // 1: agent.v1.ConfirmRequest
@@ -6592,177 +6814,184 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*ServerMessage)(nil),         // 16: agent.v1.ServerMessage
 	(*Ask)(nil),                   // 17: agent.v1.Ask
 	(*Answer)(nil),                // 18: agent.v1.Answer
-	(*ReachList)(nil),             // 19: agent.v1.ReachList
-	(*Probe)(nil),                 // 20: agent.v1.Probe
-	(*Preview)(nil),               // 21: agent.v1.Preview
-	(*PreviewResult)(nil),         // 22: agent.v1.PreviewResult
-	(*ListResources)(nil),         // 23: agent.v1.ListResources
-	(*ResourceList)(nil),          // 24: agent.v1.ResourceList
-	(*Upgrade)(nil),               // 25: agent.v1.Upgrade
-	(*Reboot)(nil),                // 26: agent.v1.Reboot
-	(*Task)(nil),                  // 27: agent.v1.Task
-	(*TaskResult)(nil),            // 28: agent.v1.TaskResult
-	(*TaskFile)(nil),              // 29: agent.v1.TaskFile
-	(*Examine)(nil),               // 30: agent.v1.Examine
-	(*Examination)(nil),           // 31: agent.v1.Examination
-	(*CheckOutcome)(nil),          // 32: agent.v1.CheckOutcome
-	(*Check)(nil),                 // 33: agent.v1.Check
-	(*Hello)(nil),                 // 34: agent.v1.Hello
-	(*Welcome)(nil),               // 35: agent.v1.Welcome
-	(*Desired)(nil),               // 36: agent.v1.Desired
-	(*ComponentRef)(nil),          // 37: agent.v1.ComponentRef
-	(*Want)(nil),                  // 38: agent.v1.Want
-	(*Component)(nil),             // 39: agent.v1.Component
-	(*MachineComponent)(nil),      // 40: agent.v1.MachineComponent
-	(*VpnMember)(nil),             // 41: agent.v1.VpnMember
-	(*VpnComponent)(nil),          // 42: agent.v1.VpnComponent
-	(*VpnNode)(nil),               // 43: agent.v1.VpnNode
-	(*OperatingSystem)(nil),       // 44: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),         // 45: agent.v1.PoolComponent
-	(*Repository)(nil),            // 46: agent.v1.Repository
-	(*Package)(nil),               // 47: agent.v1.Package
-	(*Download)(nil),              // 48: agent.v1.Download
-	(*Group)(nil),                 // 49: agent.v1.Group
-	(*Ssh)(nil),                   // 50: agent.v1.Ssh
-	(*KernelModule)(nil),          // 51: agent.v1.KernelModule
-	(*Swap)(nil),                  // 52: agent.v1.Swap
-	(*Filesystem)(nil),            // 53: agent.v1.Filesystem
-	(*Networking)(nil),            // 54: agent.v1.Networking
-	(*Route)(nil),                 // 55: agent.v1.Route
-	(*OsPolicy)(nil),              // 56: agent.v1.OsPolicy
-	(*File)(nil),                  // 57: agent.v1.File
-	(*User)(nil),                  // 58: agent.v1.User
-	(*Firewall)(nil),              // 59: agent.v1.Firewall
-	(*FirewallRule)(nil),          // 60: agent.v1.FirewallRule
-	(*PortRange)(nil),             // 61: agent.v1.PortRange
-	(*Service)(nil),               // 62: agent.v1.Service
-	(*MemberChunk)(nil),           // 63: agent.v1.MemberChunk
-	(*Member)(nil),                // 64: agent.v1.Member
-	(*Report)(nil),                // 65: agent.v1.Report
-	(*Facts)(nil),                 // 66: agent.v1.Facts
-	(*ReportAck)(nil),             // 67: agent.v1.ReportAck
-	(*Proof)(nil),                 // 68: agent.v1.Proof
-	(*ResourceChange)(nil),        // 69: agent.v1.ResourceChange
-	(*Exec)(nil),                  // 70: agent.v1.Exec
-	(*ExecCancel)(nil),            // 71: agent.v1.ExecCancel
-	(*ExecOutput)(nil),            // 72: agent.v1.ExecOutput
-	(*Verify)(nil),                // 73: agent.v1.Verify
-	(*VerifyDone)(nil),            // 74: agent.v1.VerifyDone
-	nil,                           // 75: agent.v1.Task.EnvironmentEntry
-	nil,                           // 76: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                           // 77: agent.v1.MachineComponent.ProgramsEntry
-	nil,                           // 78: agent.v1.PoolComponent.VariablesEntry
-	nil,                           // 79: agent.v1.PoolComponent.SysctlEntry
-	nil,                           // 80: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil), // 81: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 82: google.protobuf.Duration
+	(*Measure)(nil),               // 19: agent.v1.Measure
+	(*Measurement)(nil),           // 20: agent.v1.Measurement
+	(*FilesystemUsage)(nil),       // 21: agent.v1.FilesystemUsage
+	(*ReachList)(nil),             // 22: agent.v1.ReachList
+	(*Probe)(nil),                 // 23: agent.v1.Probe
+	(*Preview)(nil),               // 24: agent.v1.Preview
+	(*PreviewResult)(nil),         // 25: agent.v1.PreviewResult
+	(*ListResources)(nil),         // 26: agent.v1.ListResources
+	(*ResourceList)(nil),          // 27: agent.v1.ResourceList
+	(*Upgrade)(nil),               // 28: agent.v1.Upgrade
+	(*Reboot)(nil),                // 29: agent.v1.Reboot
+	(*Task)(nil),                  // 30: agent.v1.Task
+	(*TaskResult)(nil),            // 31: agent.v1.TaskResult
+	(*TaskFile)(nil),              // 32: agent.v1.TaskFile
+	(*Examine)(nil),               // 33: agent.v1.Examine
+	(*Examination)(nil),           // 34: agent.v1.Examination
+	(*CheckOutcome)(nil),          // 35: agent.v1.CheckOutcome
+	(*Check)(nil),                 // 36: agent.v1.Check
+	(*Hello)(nil),                 // 37: agent.v1.Hello
+	(*Welcome)(nil),               // 38: agent.v1.Welcome
+	(*Desired)(nil),               // 39: agent.v1.Desired
+	(*ComponentRef)(nil),          // 40: agent.v1.ComponentRef
+	(*Want)(nil),                  // 41: agent.v1.Want
+	(*Component)(nil),             // 42: agent.v1.Component
+	(*MachineComponent)(nil),      // 43: agent.v1.MachineComponent
+	(*VpnMember)(nil),             // 44: agent.v1.VpnMember
+	(*VpnComponent)(nil),          // 45: agent.v1.VpnComponent
+	(*VpnNode)(nil),               // 46: agent.v1.VpnNode
+	(*OperatingSystem)(nil),       // 47: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),         // 48: agent.v1.PoolComponent
+	(*Repository)(nil),            // 49: agent.v1.Repository
+	(*Package)(nil),               // 50: agent.v1.Package
+	(*Download)(nil),              // 51: agent.v1.Download
+	(*Group)(nil),                 // 52: agent.v1.Group
+	(*Ssh)(nil),                   // 53: agent.v1.Ssh
+	(*KernelModule)(nil),          // 54: agent.v1.KernelModule
+	(*Swap)(nil),                  // 55: agent.v1.Swap
+	(*Filesystem)(nil),            // 56: agent.v1.Filesystem
+	(*Networking)(nil),            // 57: agent.v1.Networking
+	(*Route)(nil),                 // 58: agent.v1.Route
+	(*OsPolicy)(nil),              // 59: agent.v1.OsPolicy
+	(*File)(nil),                  // 60: agent.v1.File
+	(*User)(nil),                  // 61: agent.v1.User
+	(*Firewall)(nil),              // 62: agent.v1.Firewall
+	(*FirewallRule)(nil),          // 63: agent.v1.FirewallRule
+	(*PortRange)(nil),             // 64: agent.v1.PortRange
+	(*Service)(nil),               // 65: agent.v1.Service
+	(*MemberChunk)(nil),           // 66: agent.v1.MemberChunk
+	(*Member)(nil),                // 67: agent.v1.Member
+	(*Report)(nil),                // 68: agent.v1.Report
+	(*Facts)(nil),                 // 69: agent.v1.Facts
+	(*ReportAck)(nil),             // 70: agent.v1.ReportAck
+	(*Proof)(nil),                 // 71: agent.v1.Proof
+	(*ResourceChange)(nil),        // 72: agent.v1.ResourceChange
+	(*Exec)(nil),                  // 73: agent.v1.Exec
+	(*ExecCancel)(nil),            // 74: agent.v1.ExecCancel
+	(*ExecOutput)(nil),            // 75: agent.v1.ExecOutput
+	(*Verify)(nil),                // 76: agent.v1.Verify
+	(*VerifyDone)(nil),            // 77: agent.v1.VerifyDone
+	nil,                           // 78: agent.v1.Task.EnvironmentEntry
+	nil,                           // 79: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                           // 80: agent.v1.MachineComponent.ProgramsEntry
+	nil,                           // 81: agent.v1.PoolComponent.VariablesEntry
+	nil,                           // 82: agent.v1.PoolComponent.SysctlEntry
+	nil,                           // 83: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 85: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	3,  // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	5,  // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	81, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	81, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	84, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	84, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	14, // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	34, // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	38, // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	65, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	72, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	74, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	37, // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	41, // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	68, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	75, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	77, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	18, // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	35, // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	36, // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	39, // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	70, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	71, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	73, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	67, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	38, // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	39, // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	42, // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	73, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	74, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	76, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	70, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	14, // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	17, // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	20, // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	21, // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	23, // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	25, // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	26, // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	30, // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	27, // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
-	19, // 27: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	22, // 28: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	24, // 29: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	31, // 30: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	28, // 31: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	3,  // 32: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	36, // 33: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	39, // 34: agent.v1.Preview.components:type_name -> agent.v1.Component
-	69, // 35: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	69, // 36: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	75, // 37: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	82, // 38: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	82, // 39: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	29, // 40: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	81, // 41: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	81, // 42: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	33, // 43: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	32, // 44: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	82, // 45: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	81, // 46: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	81, // 47: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	14, // 48: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	37, // 49: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	44, // 50: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	76, // 51: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	41, // 52: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	77, // 53: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	43, // 54: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	46, // 55: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	47, // 56: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	57, // 57: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	58, // 58: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	82, // 59: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	59, // 60: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	62, // 61: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	78, // 62: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	48, // 63: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	49, // 64: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	50, // 65: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	79, // 66: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	51, // 67: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	52, // 68: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	53, // 69: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	54, // 70: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	56, // 71: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	5,  // 72: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	33, // 73: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	80, // 74: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	55, // 75: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	60, // 76: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	60, // 77: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	61, // 78: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	64, // 79: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	68, // 80: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	69, // 81: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	66, // 82: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	0,  // 83: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	81, // 84: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	82, // 85: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	11, // 86: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	12, // 87: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	15, // 88: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	1,  // 89: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	4,  // 90: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	7,  // 91: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	9,  // 92: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	13, // 93: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	13, // 94: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	16, // 95: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	2,  // 96: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	6,  // 97: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	8,  // 98: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	10, // 99: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	93, // [93:100] is the sub-list for method output_type
-	86, // [86:93] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	23, // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	24, // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	26, // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	28, // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	29, // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	33, // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	30, // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
+	19, // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	22, // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	25, // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	27, // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	34, // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	31, // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	20, // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	84, // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	21, // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	3,  // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	39, // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	42, // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
+	72, // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	72, // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	78, // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	85, // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	85, // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	32, // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	84, // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	84, // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	36, // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	35, // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	85, // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	84, // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	84, // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	14, // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	40, // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	47, // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	79, // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	44, // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	80, // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	46, // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	49, // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	50, // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	60, // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	61, // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	85, // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	62, // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	65, // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	81, // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	51, // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	52, // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	53, // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	82, // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	54, // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	55, // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	56, // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	57, // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	59, // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	5,  // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	36, // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	83, // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	58, // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	63, // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	63, // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	64, // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	67, // 83: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	71, // 84: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	72, // 85: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	69, // 86: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	0,  // 87: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	84, // 88: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	85, // 89: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	11, // 90: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	12, // 91: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	15, // 92: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	1,  // 93: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	4,  // 94: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	7,  // 95: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	9,  // 96: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	13, // 97: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	13, // 98: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	16, // 99: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	2,  // 100: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	6,  // 101: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	8,  // 102: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	10, // 103: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	97, // [97:104] is the sub-list for method output_type
+	90, // [90:97] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -6797,6 +7026,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Reboot)(nil),
 		(*Ask_Examine)(nil),
 		(*Ask_Task)(nil),
+		(*Ask_Measure)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[17].OneofWrappers = []any{
 		(*Answer_Reached)(nil),
@@ -6804,8 +7034,9 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Resources)(nil),
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
+		(*Answer_Measurement)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[56].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[59].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -6813,10 +7044,10 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Directory)(nil),
 		(*File_Secret)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[57].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[61].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[60].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[64].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[71].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[67].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[74].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -6828,7 +7059,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   80,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -80,7 +80,7 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{0}
 }
 
-// User is a person or a program that calls the API with a client certificate.
+// User is a person or a program that calls the API.
 type User struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always provisionr/v1.
@@ -157,10 +157,14 @@ func (x *User) GetSpec() *UserSpec {
 type UserSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A viewer can read. An operator can also change pools and run commands on machines. An admin can also manage access and the
-	// cluster.
+	// cluster. The role applies to all pools. Required unless the user has grants.
 	Role Role `protobuf:"varint,1,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
 	// Reject all requests from this user.
-	Disabled      bool `protobuf:"varint,2,opt,name=disabled,proto3" json:"disabled,omitempty"`
+	Disabled bool `protobuf:"varint,2,opt,name=disabled,proto3" json:"disabled,omitempty"`
+	// Roles on single pools, in addition to role.
+	Grants []*Grant `protobuf:"bytes,3,rep,name=grants,proto3" json:"grants,omitempty"`
+	// Who may sign in as this user through the OpenID Connect issuer.
+	Oidc          *OidcMatch `protobuf:"bytes,4,opt,name=oidc,proto3" json:"oidc,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -209,6 +213,139 @@ func (x *UserSpec) GetDisabled() bool {
 	return false
 }
 
+func (x *UserSpec) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *UserSpec) GetOidc() *OidcMatch {
+	if x != nil {
+		return x.Oidc
+	}
+	return nil
+}
+
+// Grant gives a role on one pool and its machines.
+type Grant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pool's name. The pool need not exist yet.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Either viewer or operator.
+	Role          Role `protobuf:"varint,2,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_provisionr_v1_access_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_access_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Grant) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *Grant) GetRole() Role {
+	if x != nil {
+		return x.Role
+	}
+	return Role_ROLE_UNSPECIFIED
+}
+
+// OidcMatch selects people by the claims of the OpenID Connect issuer. One matching entry is enough.
+type OidcMatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Values of the sub claim.
+	Subjects []string `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// Email addresses, which the issuer must mark as verified.
+	Emails []string `protobuf:"bytes,2,rep,name=emails,proto3" json:"emails,omitempty"`
+	// Groups whose members all act as this user. The audit trail still names each person.
+	Groups        []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OidcMatch) Reset() {
+	*x = OidcMatch{}
+	mi := &file_provisionr_v1_access_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OidcMatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OidcMatch) ProtoMessage() {}
+
+func (x *OidcMatch) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_access_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OidcMatch.ProtoReflect.Descriptor instead.
+func (*OidcMatch) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *OidcMatch) GetSubjects() []string {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+func (x *OidcMatch) GetEmails() []string {
+	if x != nil {
+		return x.Emails
+	}
+	return nil
+}
+
+func (x *OidcMatch) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // Token lets its bearer act as a user. Its secret is shown once, at creation, and is never stored.
 type Token struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -217,15 +354,19 @@ type Token struct {
 	// Cannot exceed the user's own role.
 	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
 	// SHA-256 of the secret's 32 random bytes.
-	SecretSha256  []byte                 `protobuf:"bytes,4,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"`
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	SecretSha256 []byte                 `protobuf:"bytes,4,opt,name=secret_sha256,json=secretSha256,proto3" json:"secret_sha256,omitempty"`
+	Expires      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	// If set, the token is valid only for these pools.
+	Pools []string `protobuf:"bytes,6,rep,name=pools,proto3" json:"pools,omitempty"`
+	// Set if the token was created by signing in.
+	Session       *SessionOrigin `protobuf:"bytes,7,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_provisionr_v1_access_proto_msgTypes[2]
+	mi := &file_provisionr_v1_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -237,7 +378,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_access_proto_msgTypes[2]
+	mi := &file_provisionr_v1_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -250,7 +391,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Token) GetMetadata() *Metadata {
@@ -288,21 +429,102 @@ func (x *Token) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Token) GetPools() []string {
+	if x != nil {
+		return x.Pools
+	}
+	return nil
+}
+
+func (x *Token) GetSession() *SessionOrigin {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+// SessionOrigin records how a session began. The session ends when its origin is no longer valid.
+type SessionOrigin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the token that was used to sign in, if any.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The email address or subject of the person who signed in through OpenID Connect.
+	Person string `protobuf:"bytes,2,opt,name=person,proto3" json:"person,omitempty"`
+	// The entry of the user's spec.oidc that matched: subject:VALUE, email:VALUE or group:VALUE.
+	Claim         string `protobuf:"bytes,3,opt,name=claim,proto3" json:"claim,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionOrigin) Reset() {
+	*x = SessionOrigin{}
+	mi := &file_provisionr_v1_access_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionOrigin) ProtoMessage() {}
+
+func (x *SessionOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_access_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionOrigin.ProtoReflect.Descriptor instead.
+func (*SessionOrigin) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SessionOrigin) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *SessionOrigin) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+func (x *SessionOrigin) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
 // Caller identifies who made a request.
 type Caller struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the user, server or machine.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// One of user, server or agent.
-	Kind          string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Role          Role   `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The role on the whole cluster. Unspecified for a caller that has roles only on single pools.
+	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
+	// The W3C traceparent of the request, if it was traced.
+	TraceParent   string `protobuf:"bytes,4,opt,name=trace_parent,json=traceParent,proto3" json:"trace_parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Caller) Reset() {
 	*x = Caller{}
-	mi := &file_provisionr_v1_access_proto_msgTypes[3]
+	mi := &file_provisionr_v1_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +536,7 @@ func (x *Caller) String() string {
 func (*Caller) ProtoMessage() {}
 
 func (x *Caller) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_access_proto_msgTypes[3]
+	mi := &file_provisionr_v1_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +549,7 @@ func (x *Caller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Caller.ProtoReflect.Descriptor instead.
 func (*Caller) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Caller) GetName() string {
@@ -351,6 +573,13 @@ func (x *Caller) GetRole() Role {
 	return Role_ROLE_UNSPECIFIED
 }
 
+func (x *Caller) GetTraceParent() string {
+	if x != nil {
+		return x.TraceParent
+	}
+	return ""
+}
+
 // One entry of the audit trail: an API call that was refused or needs more than the role viewer.
 type AuditRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -368,14 +597,18 @@ type AuditRecord struct {
 	// The objects, command line and issued credential of the call, or why authentication failed.
 	Target string `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
 	// The result: ok, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.
-	Outcome       string `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Outcome string `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The email address or subject of the person, if the caller signed in through OpenID Connect.
+	Person string `protobuf:"bytes,9,opt,name=person,proto3" json:"person,omitempty"`
+	// The hex SHA-256 of the preceding line of this server's trail, without its newline.
+	Previous      string `protobuf:"bytes,10,opt,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_provisionr_v1_access_proto_msgTypes[4]
+	mi := &file_provisionr_v1_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +620,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_access_proto_msgTypes[4]
+	mi := &file_provisionr_v1_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +633,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AuditRecord) GetTime() *timestamppb.Timestamp {
@@ -459,6 +692,20 @@ func (x *AuditRecord) GetOutcome() string {
 	return ""
 }
 
+func (x *AuditRecord) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
 var file_provisionr_v1_access_proto_extTypes = []protoimpl.ExtensionInfo{
 	{
 		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
@@ -490,21 +737,37 @@ const file_provisionr_v1_access_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tB\v\xbaH\br\x06\n" +
 	"\x04UserR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x123\n" +
-	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.UserSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\"[\n" +
-	"\bUserSpec\x123\n" +
-	"\x04role\x18\x01 \x01(\x0e2\x13.provisionr.v1.RoleB\n" +
-	"\xbaH\a\x82\x01\x04\x10\x01 \x00R\x04role\x12\x1a\n" +
-	"\bdisabled\x18\x02 \x01(\bR\bdisabled\"\xd4\x01\n" +
+	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.UserSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\"\xca\x01\n" +
+	"\bUserSpec\x121\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x13.provisionr.v1.RoleB\b\xbaH\x05\x82\x01\x02\x10\x01R\x04role\x12\x1a\n" +
+	"\bdisabled\x18\x02 \x01(\bR\bdisabled\x12;\n" +
+	"\x06grants\x18\x03 \x03(\v2\x14.provisionr.v1.GrantB\r\xbaH\x06\x92\x01\x03\x10\x80\x02\xb0\xed\x18\x05R\x06grants\x122\n" +
+	"\x04oidc\x18\x04 \x01(\v2\x18.provisionr.v1.OidcMatchB\x04\xb0\xed\x18\x05R\x04oidc\"}\n" +
+	"\x05Grant\x12?\n" +
+	"\x04pool\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04pool\x123\n" +
+	"\x04role\x18\x02 \x01(\x0e2\x13.provisionr.v1.RoleB\n" +
+	"\xbaH\a\x82\x01\x04\x10\x01 \x00R\x04role\"\x93\x01\n" +
+	"\tOidcMatch\x12.\n" +
+	"\bsubjects\x18\x01 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\bsubjects\x12*\n" +
+	"\x06emails\x18\x02 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\x06emails\x12*\n" +
+	"\x06groups\x18\x03 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\x06groups\"\xae\x02\n" +
 	"\x05Token\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12'\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role\x12#\n" +
 	"\rsecret_sha256\x18\x04 \x01(\fR\fsecretSha256\x124\n" +
-	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"Y\n" +
+	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1a\n" +
+	"\x05pools\x18\x06 \x03(\tB\x04\xb0\xed\x18\x05R\x05pools\x12<\n" +
+	"\asession\x18\a \x01(\v2\x1c.provisionr.v1.SessionOriginB\x04\xb0\xed\x18\x05R\asession\"S\n" +
+	"\rSessionOrigin\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12\x16\n" +
+	"\x06person\x18\x02 \x01(\tR\x06person\x12\x14\n" +
+	"\x05claim\x18\x03 \x01(\tR\x05claim\"\x82\x01\n" +
 	"\x06Caller\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role\"\x86\x02\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role\x12'\n" +
+	"\ftrace_parent\x18\x04 \x01(\tB\x04\xb0\xed\x18\x05R\vtraceParent\"\xba\x02\n" +
 	"\vAuditRecord\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12-\n" +
@@ -515,7 +778,10 @@ const file_provisionr_v1_access_proto_rawDesc = "" +
 	"\x06remote\x18\x05 \x01(\tR\x06remote\x12\x16\n" +
 	"\x06method\x18\x06 \x01(\tR\x06method\x12\x16\n" +
 	"\x06target\x18\a \x01(\tR\x06target\x12\x18\n" +
-	"\aoutcome\x18\b \x01(\tR\aoutcome*P\n" +
+	"\aoutcome\x18\b \x01(\tR\aoutcome\x12\x16\n" +
+	"\x06person\x18\t \x01(\tR\x06person\x12\x1a\n" +
+	"\bprevious\x18\n" +
+	" \x01(\tR\bprevious*P\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_VIEWER\x10\x01\x12\x11\n" +
@@ -537,35 +803,42 @@ func file_provisionr_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_provisionr_v1_access_proto_goTypes = []any{
 	(Role)(0),                          // 0: provisionr.v1.Role
 	(*User)(nil),                       // 1: provisionr.v1.User
 	(*UserSpec)(nil),                   // 2: provisionr.v1.UserSpec
-	(*Token)(nil),                      // 3: provisionr.v1.Token
-	(*Caller)(nil),                     // 4: provisionr.v1.Caller
-	(*AuditRecord)(nil),                // 5: provisionr.v1.AuditRecord
-	(*Metadata)(nil),                   // 6: provisionr.v1.Metadata
-	(*timestamppb.Timestamp)(nil),      // 7: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil), // 8: google.protobuf.MethodOptions
+	(*Grant)(nil),                      // 3: provisionr.v1.Grant
+	(*OidcMatch)(nil),                  // 4: provisionr.v1.OidcMatch
+	(*Token)(nil),                      // 5: provisionr.v1.Token
+	(*SessionOrigin)(nil),              // 6: provisionr.v1.SessionOrigin
+	(*Caller)(nil),                     // 7: provisionr.v1.Caller
+	(*AuditRecord)(nil),                // 8: provisionr.v1.AuditRecord
+	(*Metadata)(nil),                   // 9: provisionr.v1.Metadata
+	(*timestamppb.Timestamp)(nil),      // 10: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil), // 11: google.protobuf.MethodOptions
 }
 var file_provisionr_v1_access_proto_depIdxs = []int32{
-	6,  // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
+	9,  // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
 	2,  // 1: provisionr.v1.User.spec:type_name -> provisionr.v1.UserSpec
 	0,  // 2: provisionr.v1.UserSpec.role:type_name -> provisionr.v1.Role
-	6,  // 3: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
-	0,  // 4: provisionr.v1.Token.role:type_name -> provisionr.v1.Role
-	7,  // 5: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
-	0,  // 6: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
-	7,  // 7: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
-	4,  // 8: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
-	8,  // 9: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
-	0,  // 10: provisionr.v1.required_role:type_name -> provisionr.v1.Role
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	10, // [10:11] is the sub-list for extension type_name
-	9,  // [9:10] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	3,  // 3: provisionr.v1.UserSpec.grants:type_name -> provisionr.v1.Grant
+	4,  // 4: provisionr.v1.UserSpec.oidc:type_name -> provisionr.v1.OidcMatch
+	0,  // 5: provisionr.v1.Grant.role:type_name -> provisionr.v1.Role
+	9,  // 6: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
+	0,  // 7: provisionr.v1.Token.role:type_name -> provisionr.v1.Role
+	10, // 8: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
+	6,  // 9: provisionr.v1.Token.session:type_name -> provisionr.v1.SessionOrigin
+	0,  // 10: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
+	10, // 11: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
+	7,  // 12: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
+	11, // 13: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
+	0,  // 14: provisionr.v1.required_role:type_name -> provisionr.v1.Role
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	14, // [14:15] is the sub-list for extension type_name
+	13, // [13:14] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_access_proto_init() }
@@ -580,7 +853,7 @@ func file_provisionr_v1_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_access_proto_rawDesc), len(file_provisionr_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -7685,6 +7685,95 @@ func (x *Removed) GetPool() string {
 	return ""
 }
 
+type ExportAuditTrailRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Start with the UTC day that contains this time. Default: the oldest day.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportAuditTrailRequest) Reset() {
+	*x = ExportAuditTrailRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportAuditTrailRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportAuditTrailRequest) ProtoMessage() {}
+
+func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
+func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+type AuditChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditChunk) Reset() {
+	*x = AuditChunk{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditChunk) ProtoMessage() {}
+
+func (x *AuditChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
+func (*AuditChunk) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *AuditChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type SetLogLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of debug, info, warn and error.
@@ -7695,7 +7784,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7707,7 +7796,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7720,7 +7809,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -7740,7 +7829,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7752,7 +7841,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7765,7 +7854,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -7779,17 +7868,25 @@ type ListAuditRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only records at or after this time.
 	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
-	// Only calls by this user.
+	// Only calls by this user or person.
 	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	// The maximum number of records. Default: 100.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Only records before this time.
+	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	// Only calls whose method contains this text, ignoring case.
+	Method string `protobuf:"bytes,5,opt,name=method,proto3" json:"method,omitempty"`
+	// Only calls with this outcome, for example ok or denied.
+	Outcome string `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Only records whose target, credential or remote address contains this text.
+	Text          string `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7801,7 +7898,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7814,7 +7911,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -7838,6 +7935,34 @@ func (x *ListAuditRecordsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListAuditRecordsRequest) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *ListAuditRecordsRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *ListAuditRecordsRequest) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *ListAuditRecordsRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type ListAuditRecordsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*AuditRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -7847,7 +7972,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7859,7 +7984,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7872,7 +7997,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -7891,7 +8016,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7903,7 +8028,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7916,7 +8041,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -7944,7 +8069,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7956,7 +8081,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7969,7 +8094,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -8042,7 +8167,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8179,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8192,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -8122,7 +8247,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8134,7 +8259,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8147,7 +8272,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8167,7 +8292,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8179,7 +8304,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8192,7 +8317,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -8214,7 +8339,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8226,7 +8351,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8239,7 +8364,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -8266,7 +8391,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8278,7 +8403,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8291,7 +8416,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -8309,7 +8434,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8321,7 +8446,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8334,7 +8459,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 type ListMembersResponse struct {
@@ -8346,7 +8471,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8358,7 +8483,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8371,7 +8496,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -8389,7 +8514,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8401,7 +8526,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8414,7 +8539,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 type CreateJoinTokenResponse struct {
@@ -8427,7 +8552,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8439,7 +8564,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8452,7 +8577,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -8481,7 +8606,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8618,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8631,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -8531,7 +8656,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8543,7 +8668,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8556,7 +8681,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 type SnapshotChunk struct {
@@ -8568,7 +8693,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8580,7 +8705,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8593,7 +8718,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -8601,6 +8726,158 @@ func (x *SnapshotChunk) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+type GetSessionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSessionRequest) Reset() {
+	*x = GetSessionRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSessionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSessionRequest) ProtoMessage() {}
+
+func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
+func (*GetSessionRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+}
+
+type GetSessionResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The pools on which the caller has a higher role than on the whole cluster.
+	Grants []*Grant `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	// What the caller presented: "certificate SERIAL" or "token NAME".
+	Credential string `protobuf:"bytes,3,opt,name=credential,proto3" json:"credential,omitempty"`
+	// When the credential expires.
+	Expires *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The email address or subject of the person, if the caller signed in through OpenID Connect.
+	Person        string `protobuf:"bytes,5,opt,name=person,proto3" json:"person,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSessionResponse) Reset() {
+	*x = GetSessionResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSessionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSessionResponse) ProtoMessage() {}
+
+func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
+func (*GetSessionResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+}
+
+func (x *GetSessionResponse) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+func (x *GetSessionResponse) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *GetSessionResponse) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *GetSessionResponse) GetExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Expires
+	}
+	return nil
+}
+
+func (x *GetSessionResponse) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+type EndSessionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndSessionRequest) Reset() {
+	*x = EndSessionRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndSessionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndSessionRequest) ProtoMessage() {}
+
+func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
+func (*EndSessionRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 type RevokeCertificateRequest struct {
@@ -8614,7 +8891,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8626,7 +8903,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8639,7 +8916,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -8668,7 +8945,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8680,7 +8957,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8693,7 +8970,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -8722,7 +8999,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8734,7 +9011,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8747,7 +9024,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -8779,7 +9056,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8791,7 +9068,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8804,7 +9081,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -8818,7 +9095,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +9107,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +9120,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -8878,7 +9155,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8890,7 +9167,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8903,7 +9180,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -8952,7 +9229,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8964,7 +9241,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8977,7 +9254,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -9004,7 +9281,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9016,7 +9293,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9029,7 +9306,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -9059,7 +9336,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9071,7 +9348,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9084,7 +9361,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -9118,7 +9395,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9130,7 +9407,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9143,7 +9420,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -9169,7 +9446,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9181,7 +9458,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9194,7 +9471,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -9236,7 +9513,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9248,7 +9525,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9261,7 +9538,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -9287,14 +9564,16 @@ type CreateTokenRequest struct {
 	// Cannot exceed the user's role. Default: the user's role.
 	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
 	// The lifetime. Default: 90 days. Maximum: 365 days.
-	Ttl           *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Ttl *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// Restricts the token to these pools. Default: everything that the user may access.
+	Pools         []string `protobuf:"bytes,10,rep,name=pools,proto3" json:"pools,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9306,7 +9585,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9319,7 +9598,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -9350,6 +9629,13 @@ func (x *CreateTokenRequest) GetTtl() *durationpb.Duration {
 	return nil
 }
 
+func (x *CreateTokenRequest) GetPools() []string {
+	if x != nil {
+		return x.Pools
+	}
+	return nil
+}
+
 type DeleteTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -9360,7 +9646,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9372,7 +9658,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9385,7 +9671,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -9413,7 +9699,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9425,7 +9711,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9438,7 +9724,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -10062,15 +10348,24 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aRemoved\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04pool\x18\x03 \x01(\tR\x04pool\"*\n" +
+	"\x04pool\x18\x03 \x01(\tR\x04pool\"K\n" +
+	"\x17ExportAuditTrailRequest\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\" \n" +
+	"\n" +
+	"AuditChunk\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"*\n" +
 	"\x12SetLogLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\"1\n" +
 	"\x13SetLogLevelResponse\x12\x1a\n" +
-	"\bprevious\x18\x01 \x01(\tR\bprevious\"\x7f\n" +
+	"\bprevious\x18\x01 \x01(\tR\bprevious\"\xf7\x01\n" +
 	"\x17ListAuditRecordsRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1e\n" +
-	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x05limit\"P\n" +
+	"\x05limit\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x05limit\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
+	"\x06method\x18\x05 \x01(\tR\x06method\x12\x18\n" +
+	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x12\n" +
+	"\x04text\x18\a \x01(\tR\x04text\"P\n" +
 	"\x18ListAuditRecordsResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.provisionr.v1.AuditRecordR\arecords\"Q\n" +
 	"\x11GetClusterRequest\x12<\n" +
@@ -10111,7 +10406,17 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aabandon\x18\x02 \x01(\bR\aabandon\"\x15\n" +
 	"\x13SaveSnapshotRequest\"#\n" +
 	"\rSnapshotChunk\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"j\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x13\n" +
+	"\x11GetSessionRequest\"\xdf\x01\n" +
+	"\x12GetSessionResponse\x12-\n" +
+	"\x06caller\x18\x01 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12,\n" +
+	"\x06grants\x18\x02 \x03(\v2\x14.provisionr.v1.GrantR\x06grants\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x03 \x01(\tR\n" +
+	"credential\x124\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x16\n" +
+	"\x06person\x18\x05 \x01(\tR\x06person\"\x13\n" +
+	"\x11EndSessionRequest\"j\n" +
 	"\x18RevokeCertificateRequest\x12/\n" +
 	"\x06serial\x18\x01 \x01(\tB\x17\xbaH\x14r\x122\x10^[0-9a-f]{1,40}$R\x06serial\x12\x1d\n" +
 	"\n" +
@@ -10162,12 +10467,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x12ListTokensResponse\x12,\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x14.provisionr.v1.TokenR\x06tokens\x12+\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
-	"\x10_next_page_token\"\x92\x01\n" +
+	"\x10_next_page_token\"\xdc\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12'\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\x04role\x12+\n" +
-	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"G\n" +
+	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12H\n" +
+	"\x05pools\x18\n" +
+	" \x03(\tB2\xbaH/\x92\x01,\x10\x80\x02\x18\x01\"%r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x05pools\"G\n" +
 	"\x12DeleteTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -10261,7 +10568,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/events\x12e\n" +
 	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\"\x1c\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012k\n" +
 	"\fWatchService\x12[\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xd3\t\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xb2\n" +
+	"\n" +
 	"\x0eClusterService\x12j\n" +
 	"\n" +
 	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
@@ -10273,7 +10581,9 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\fSaveSnapshot\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12U\n" +
 	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
 	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x89\x01\n" +
-	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records2\xbf\b\n" +
+	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records\x12]\n" +
+	"\x10ExportAuditTrail\x12&.provisionr.v1.ExportAuditTrailRequest\x1a\x19.provisionr.v1.AuditChunk\"\x04\xa8\xed\x18\x030\x012\x99\n" +
+	"\n" +
 	"\rAccessService\x12e\n" +
 	"\tListUsers\x12\x1f.provisionr.v1.ListUsersRequest\x1a .provisionr.v1.ListUsersResponse\"\x15\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\v\x12\t/v1/users\x12j\n" +
 	"\n" +
@@ -10288,7 +10598,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/tokens\x12o\n" +
 	"\vCreateToken\x12!.provisionr.v1.CreateTokenRequest\x1a\".provisionr.v1.CreateTokenResponse\"\x19\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x0f:\x01*\"\n" +
 	"/v1/tokens\x12m\n" +
-	"\vDeleteToken\x12!.provisionr.v1.DeleteTokenRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1d\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x13*\x11/v1/tokens/{name}BCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\vDeleteToken\x12!.provisionr.v1.DeleteTokenRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1d\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x13*\x11/v1/tokens/{name}\x12j\n" +
+	"\n" +
+	"GetSession\x12 .provisionr.v1.GetSessionRequest\x1a!.provisionr.v1.GetSessionResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/session\x12l\n" +
+	"\n" +
+	"EndSession\x12 .provisionr.v1.EndSessionRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1e\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/v1/session:endBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_services_proto_rawDescOnce sync.Once
@@ -10302,7 +10616,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_services_proto_rawDescData
 }
 
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 146)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 151)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(*PlanMachinesRequest)(nil),        // 0: provisionr.v1.PlanMachinesRequest
 	(*PlanMachinesResponse)(nil),       // 1: provisionr.v1.PlanMachinesResponse
@@ -10416,382 +10730,399 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*WatchRequest)(nil),               // 109: provisionr.v1.WatchRequest
 	(*WatchResponse)(nil),              // 110: provisionr.v1.WatchResponse
 	(*Removed)(nil),                    // 111: provisionr.v1.Removed
-	(*SetLogLevelRequest)(nil),         // 112: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 113: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 114: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 115: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 116: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 117: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 118: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 119: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 120: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 121: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 122: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 123: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 124: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 125: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 126: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 127: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 128: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 129: provisionr.v1.SnapshotChunk
-	(*RevokeCertificateRequest)(nil),   // 130: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 131: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 132: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 133: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 134: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 135: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 136: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 137: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 138: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 139: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 140: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 141: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 142: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 143: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 144: provisionr.v1.CreateTokenResponse
-	nil,                                // 145: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 146: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 147: google.protobuf.Duration
-	(*Version)(nil),                    // 148: provisionr.v1.Version
-	(*Machine)(nil),                    // 149: provisionr.v1.Machine
-	(Consistency)(0),                   // 150: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 151: provisionr.v1.Pool
-	(*Proof)(nil),                      // 152: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 153: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 154: provisionr.v1.Caller
-	(Phase)(0),                         // 155: provisionr.v1.Phase
-	(*Zone)(nil),                       // 156: provisionr.v1.Zone
-	(*Network)(nil),                    // 157: provisionr.v1.Network
-	(*Provider)(nil),                   // 158: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 159: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 160: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 161: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 162: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 163: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 164: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 165: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 166: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 167: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 168: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 169: provisionr.v1.MemberStatus
-	(*User)(nil),                       // 170: provisionr.v1.User
-	(*Token)(nil),                      // 171: provisionr.v1.Token
-	(Role)(0),                          // 172: provisionr.v1.Role
+	(*ExportAuditTrailRequest)(nil),    // 112: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 113: provisionr.v1.AuditChunk
+	(*SetLogLevelRequest)(nil),         // 114: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 115: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 116: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 117: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 118: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 119: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 120: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 121: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 122: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 123: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 124: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 125: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 126: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 127: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 128: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 129: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 130: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 131: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 132: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 133: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 134: provisionr.v1.EndSessionRequest
+	(*RevokeCertificateRequest)(nil),   // 135: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 136: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 137: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 138: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 139: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 140: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 141: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 142: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 143: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 144: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 145: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 146: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 147: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 148: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 149: provisionr.v1.CreateTokenResponse
+	nil,                                // 150: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 151: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 152: google.protobuf.Duration
+	(*Version)(nil),                    // 153: provisionr.v1.Version
+	(*Machine)(nil),                    // 154: provisionr.v1.Machine
+	(Consistency)(0),                   // 155: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 156: provisionr.v1.Pool
+	(*Proof)(nil),                      // 157: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 158: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 159: provisionr.v1.Caller
+	(Phase)(0),                         // 160: provisionr.v1.Phase
+	(*Zone)(nil),                       // 161: provisionr.v1.Zone
+	(*Network)(nil),                    // 162: provisionr.v1.Network
+	(*Provider)(nil),                   // 163: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 164: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 165: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 166: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 167: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 168: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 169: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 170: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 171: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 172: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 173: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 174: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 175: provisionr.v1.Grant
+	(*User)(nil),                       // 176: provisionr.v1.User
+	(*Token)(nil),                      // 177: provisionr.v1.Token
+	(Role)(0),                          // 178: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	146, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	147, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	151, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	152, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	2,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	148, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	153, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	3,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	146, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	151, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	148, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	153, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
 	7,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	146, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	147, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	151, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	152, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
 	6,   // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	148, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	149, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	153, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	154, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	12,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	147, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	147, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	150, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	152, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	152, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	155, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	15,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	148, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	150, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	147, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	151, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	148, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	150, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	147, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	148, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	150, // 27: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	147, // 28: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	152, // 29: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	149, // 30: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	148, // 31: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	150, // 32: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	155, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	152, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	156, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	153, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	155, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	152, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	153, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	155, // 27: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	152, // 28: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	157, // 29: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	154, // 30: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	153, // 31: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	155, // 32: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	28,  // 33: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	148, // 34: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	150, // 35: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	153, // 36: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	154, // 37: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	153, // 34: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	155, // 35: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	158, // 36: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	159, // 37: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	29,  // 38: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	30,  // 39: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	148, // 40: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	153, // 41: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	153, // 42: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	153, // 43: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	148, // 44: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	153, // 40: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	158, // 41: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	158, // 42: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	158, // 43: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	153, // 44: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
 	6,   // 45: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	148, // 46: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	150, // 47: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 46: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	155, // 47: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	39,  // 48: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	148, // 49: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	153, // 50: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	154, // 51: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	150, // 52: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 49: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	158, // 50: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	159, // 51: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	155, // 52: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	7,   // 53: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	148, // 54: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	147, // 55: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	148, // 56: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	149, // 57: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	150, // 58: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	147, // 59: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	149, // 60: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	148, // 61: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	150, // 62: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 54: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	152, // 55: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	153, // 56: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	154, // 57: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	155, // 58: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	152, // 59: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	154, // 60: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	153, // 61: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	155, // 62: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
 	54,  // 63: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	153, // 64: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	147, // 65: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	158, // 64: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	152, // 65: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
 	59,  // 66: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
 	29,  // 67: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	148, // 68: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	153, // 69: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	150, // 70: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 68: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	158, // 69: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	155, // 70: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
 	65,  // 71: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	148, // 72: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	153, // 73: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	153, // 72: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	158, // 73: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
 	72,  // 74: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	148, // 75: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	148, // 76: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	155, // 77: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	150, // 78: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	156, // 79: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	148, // 80: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	157, // 81: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	148, // 82: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	158, // 83: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	148, // 84: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	150, // 85: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	159, // 86: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	150, // 87: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 75: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	153, // 76: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	160, // 77: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	155, // 78: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	161, // 79: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	153, // 80: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	162, // 81: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	153, // 82: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	163, // 83: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	153, // 84: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	155, // 85: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 86: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	155, // 87: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
 	83,  // 88: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	148, // 89: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	160, // 90: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	148, // 91: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	150, // 92: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	161, // 93: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	148, // 94: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	150, // 95: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 89: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	165, // 90: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	153, // 91: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	155, // 92: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	166, // 93: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	153, // 94: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	155, // 95: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
 	91,  // 96: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	148, // 97: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	162, // 98: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	150, // 99: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	153, // 97: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	167, // 98: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	155, // 99: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
 	96,  // 100: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	148, // 101: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	163, // 102: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	153, // 103: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	145, // 104: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	164, // 105: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	150, // 106: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	164, // 107: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	148, // 108: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	147, // 109: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	150, // 110: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	165, // 111: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	166, // 112: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	148, // 113: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	146, // 114: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	153, // 101: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	168, // 102: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	158, // 103: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	150, // 104: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	169, // 105: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	155, // 106: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	169, // 107: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	153, // 108: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	152, // 109: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	155, // 110: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	170, // 111: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	171, // 112: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	153, // 113: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	151, // 114: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
 	111, // 115: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	148, // 116: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	153, // 117: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	167, // 118: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	150, // 119: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	168, // 120: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	148, // 121: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	154, // 122: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	118, // 123: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	153, // 124: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	153, // 125: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	147, // 126: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	153, // 127: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	169, // 128: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	153, // 129: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	147, // 130: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	153, // 131: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	170, // 132: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	147, // 133: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	171, // 134: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	172, // 135: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	147, // 136: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	171, // 137: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	4,   // 138: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 139: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	0,   // 140: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	16,  // 141: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	18,  // 142: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	19,  // 143: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	20,  // 144: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 145: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	23,  // 146: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 147: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	13,  // 148: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	25,  // 149: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	27,  // 150: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	31,  // 151: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	32,  // 152: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	33,  // 153: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	35,  // 154: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	37,  // 155: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	40,  // 156: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	50,  // 157: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	52,  // 158: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	52,  // 159: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 160: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	56,  // 161: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	48,  // 162: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	42,  // 163: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	44,  // 164: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	45,  // 165: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	46,  // 166: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	52,  // 167: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	52,  // 168: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	61,  // 169: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	73,  // 170: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	73,  // 171: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	73,  // 172: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	78,  // 173: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	78,  // 174: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	78,  // 175: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	77,  // 176: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	68,  // 177: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	70,  // 178: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	81,  // 179: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	79,  // 180: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	80,  // 181: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	63,  // 182: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	66,  // 183: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	67,  // 184: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	73,  // 185: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	85,  // 186: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	87,  // 187: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	77,  // 188: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	89,  // 189: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	92,  // 190: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	93,  // 191: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	94,  // 192: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	78,  // 193: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	97,  // 194: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	98,  // 195: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	100, // 196: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	102, // 197: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	103, // 198: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	105, // 199: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	106, // 200: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	107, // 201: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	107, // 202: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	109, // 203: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	116, // 204: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	123, // 205: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	125, // 206: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	127, // 207: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	119, // 208: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	121, // 209: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	128, // 210: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	129, // 211: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	112, // 212: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	114, // 213: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	135, // 214: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	137, // 215: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	138, // 216: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	130, // 217: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	131, // 218: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	133, // 219: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	140, // 220: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	142, // 221: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	143, // 222: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	5,   // 223: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 224: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	1,   // 225: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 226: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	151, // 227: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 228: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 229: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 230: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 231: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 232: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 233: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 234: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 235: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	34,  // 236: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	34,  // 237: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	34,  // 238: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 239: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	38,  // 240: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	41,  // 241: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	51,  // 242: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	149, // 243: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	53,  // 244: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	21,  // 245: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	57,  // 246: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	49,  // 247: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	43,  // 248: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 249: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	34,  // 250: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	47,  // 251: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	58,  // 252: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	60,  // 253: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	62,  // 254: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	74,  // 255: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	75,  // 256: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	76,  // 257: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	156, // 258: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	157, // 259: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	158, // 260: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 261: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	69,  // 262: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	71,  // 263: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	82,  // 264: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 265: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 266: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	64,  // 267: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 268: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 269: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	84,  // 270: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	86,  // 271: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	88,  // 272: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 273: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	90,  // 274: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 275: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 276: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	95,  // 277: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	163, // 278: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 279: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	99,  // 280: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	101, // 281: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	164, // 282: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	104, // 283: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	164, // 284: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	164, // 285: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	108, // 286: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	166, // 287: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	110, // 288: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	117, // 289: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	124, // 290: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	126, // 291: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 292: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	120, // 293: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	122, // 294: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	129, // 295: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 296: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	113, // 297: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	115, // 298: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	136, // 299: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 300: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	139, // 301: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 302: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	132, // 303: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	134, // 304: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	141, // 305: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	144, // 306: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 307: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	223, // [223:308] is the sub-list for method output_type
-	138, // [138:223] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	153, // 116: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	158, // 117: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	158, // 118: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	158, // 119: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	172, // 120: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	155, // 121: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	173, // 122: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	153, // 123: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	159, // 124: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	120, // 125: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	158, // 126: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	158, // 127: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	152, // 128: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	158, // 129: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	174, // 130: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	158, // 131: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	159, // 132: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	175, // 133: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	158, // 134: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	152, // 135: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	158, // 136: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	176, // 137: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	152, // 138: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	177, // 139: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	178, // 140: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	152, // 141: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	177, // 142: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	4,   // 143: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 144: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	0,   // 145: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	16,  // 146: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	18,  // 147: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	19,  // 148: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	20,  // 149: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 150: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	23,  // 151: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 152: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	13,  // 153: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	25,  // 154: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	27,  // 155: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	31,  // 156: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	32,  // 157: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	33,  // 158: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	35,  // 159: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	37,  // 160: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	40,  // 161: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	50,  // 162: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	52,  // 163: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	52,  // 164: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 165: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	56,  // 166: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	48,  // 167: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	42,  // 168: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	44,  // 169: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	45,  // 170: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	46,  // 171: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	52,  // 172: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	52,  // 173: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	61,  // 174: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	73,  // 175: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	73,  // 176: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	73,  // 177: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	78,  // 178: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	78,  // 179: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	78,  // 180: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	77,  // 181: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	68,  // 182: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	70,  // 183: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	81,  // 184: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	79,  // 185: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	80,  // 186: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	63,  // 187: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	66,  // 188: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	67,  // 189: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	73,  // 190: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	85,  // 191: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	87,  // 192: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	77,  // 193: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	89,  // 194: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	92,  // 195: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	93,  // 196: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	94,  // 197: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	78,  // 198: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	97,  // 199: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	98,  // 200: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	100, // 201: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	102, // 202: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	103, // 203: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	105, // 204: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	106, // 205: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	107, // 206: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	107, // 207: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	109, // 208: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	118, // 209: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	125, // 210: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	127, // 211: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	129, // 212: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	121, // 213: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	123, // 214: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	130, // 215: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	131, // 216: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	114, // 217: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	116, // 218: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	112, // 219: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	140, // 220: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	142, // 221: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	143, // 222: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	135, // 223: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	136, // 224: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	138, // 225: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	145, // 226: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	147, // 227: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	148, // 228: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	132, // 229: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	134, // 230: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	5,   // 231: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 232: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	1,   // 233: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	17,  // 234: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	156, // 235: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	21,  // 236: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 237: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 238: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	24,  // 239: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 240: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	14,  // 241: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	26,  // 242: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	28,  // 243: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	34,  // 244: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	34,  // 245: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	34,  // 246: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 247: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	38,  // 248: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	41,  // 249: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	51,  // 250: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	154, // 251: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	53,  // 252: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	21,  // 253: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	57,  // 254: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	49,  // 255: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	43,  // 256: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	21,  // 257: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	34,  // 258: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	47,  // 259: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	58,  // 260: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	60,  // 261: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	62,  // 262: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	74,  // 263: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	75,  // 264: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	76,  // 265: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	161, // 266: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	162, // 267: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	163, // 268: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	21,  // 269: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	69,  // 270: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	71,  // 271: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	82,  // 272: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	21,  // 273: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	21,  // 274: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	64,  // 275: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	21,  // 276: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	21,  // 277: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	84,  // 278: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	86,  // 279: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	88,  // 280: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	21,  // 281: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	90,  // 282: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	21,  // 283: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	21,  // 284: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	95,  // 285: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	168, // 286: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	21,  // 287: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	99,  // 288: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	101, // 289: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	169, // 290: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	104, // 291: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	169, // 292: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	169, // 293: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	108, // 294: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	171, // 295: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	110, // 296: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	119, // 297: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	126, // 298: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	128, // 299: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	21,  // 300: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	122, // 301: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	124, // 302: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	131, // 303: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	21,  // 304: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	115, // 305: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	117, // 306: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	113, // 307: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	141, // 308: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	21,  // 309: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	144, // 310: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	21,  // 311: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	137, // 312: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	139, // 313: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	146, // 314: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	149, // 315: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	21,  // 316: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	133, // 317: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	21,  // 318: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	231, // [231:319] is the sub-list for method output_type
+	143, // [143:231] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -10834,15 +11165,15 @@ func file_provisionr_v1_services_proto_init() {
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[136].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[141].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[146].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   146,
+			NumMessages:   151,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

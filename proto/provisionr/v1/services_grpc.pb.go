@@ -3349,6 +3349,7 @@ const (
 	ClusterService_RestoreSnapshot_FullMethodName    = "/provisionr.v1.ClusterService/RestoreSnapshot"
 	ClusterService_SetLogLevel_FullMethodName        = "/provisionr.v1.ClusterService/SetLogLevel"
 	ClusterService_ListAuditRecords_FullMethodName   = "/provisionr.v1.ClusterService/ListAuditRecords"
+	ClusterService_ExportAuditTrail_FullMethodName   = "/provisionr.v1.ClusterService/ExportAuditTrail"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -3376,6 +3377,8 @@ type ClusterServiceClient interface {
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*SetLogLevelResponse, error)
 	// Returns the newest audit records of the server that answers, oldest first.
 	ListAuditRecords(ctx context.Context, in *ListAuditRecordsRequest, opts ...grpc.CallOption) (*ListAuditRecordsResponse, error)
+	// Streams the audit trail of the server that answers as JSON lines, exactly as stored, so that its hash chain can be verified.
+	ExportAuditTrail(ctx context.Context, in *ExportAuditTrailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditChunk], error)
 }
 
 type clusterServiceClient struct {
@@ -3498,6 +3501,25 @@ func (c *clusterServiceClient) ListAuditRecords(ctx context.Context, in *ListAud
 	return out, nil
 }
 
+func (c *clusterServiceClient) ExportAuditTrail(ctx context.Context, in *ExportAuditTrailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[2], ClusterService_ExportAuditTrail_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExportAuditTrailRequest, AuditChunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_ExportAuditTrailClient = grpc.ServerStreamingClient[AuditChunk]
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -3523,6 +3545,8 @@ type ClusterServiceServer interface {
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error)
 	// Returns the newest audit records of the server that answers, oldest first.
 	ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error)
+	// Streams the audit trail of the server that answers as JSON lines, exactly as stored, so that its hash chain can be verified.
+	ExportAuditTrail(*ExportAuditTrailRequest, grpc.ServerStreamingServer[AuditChunk]) error
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -3562,6 +3586,9 @@ func (UnimplementedClusterServiceServer) SetLogLevel(context.Context, *SetLogLev
 }
 func (UnimplementedClusterServiceServer) ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditRecords not implemented")
+}
+func (UnimplementedClusterServiceServer) ExportAuditTrail(*ExportAuditTrailRequest, grpc.ServerStreamingServer[AuditChunk]) error {
+	return status.Error(codes.Unimplemented, "method ExportAuditTrail not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -3746,6 +3773,17 @@ func _ClusterService_ListAuditRecords_Handler(srv interface{}, ctx context.Conte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ExportAuditTrail_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ExportAuditTrailRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServiceServer).ExportAuditTrail(m, &grpc.GenericServerStream[ExportAuditTrailRequest, AuditChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_ExportAuditTrailServer = grpc.ServerStreamingServer[AuditChunk]
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -3797,6 +3835,11 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _ClusterService_RestoreSnapshot_Handler,
 			ClientStreams: true,
 		},
+		{
+			StreamName:    "ExportAuditTrail",
+			Handler:       _ClusterService_ExportAuditTrail_Handler,
+			ServerStreams: true,
+		},
 	},
 	Metadata: "provisionr/v1/services.proto",
 }
@@ -3811,6 +3854,8 @@ const (
 	AccessService_ListTokens_FullMethodName        = "/provisionr.v1.AccessService/ListTokens"
 	AccessService_CreateToken_FullMethodName       = "/provisionr.v1.AccessService/CreateToken"
 	AccessService_DeleteToken_FullMethodName       = "/provisionr.v1.AccessService/DeleteToken"
+	AccessService_GetSession_FullMethodName        = "/provisionr.v1.AccessService/GetSession"
+	AccessService_EndSession_FullMethodName        = "/provisionr.v1.AccessService/EndSession"
 )
 
 // AccessServiceClient is the client API for AccessService service.
@@ -3834,6 +3879,10 @@ type AccessServiceClient interface {
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	DeleteToken(ctx context.Context, in *DeleteTokenRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// GetSession returns who the caller is and what the caller may do.
+	GetSession(ctx context.Context, in *GetSessionRequest, opts ...grpc.CallOption) (*GetSessionResponse, error)
+	// EndSession signs the caller out. It fails unless the credential was created by signing in.
+	EndSession(ctx context.Context, in *EndSessionRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 }
 
 type accessServiceClient struct {
@@ -3934,6 +3983,26 @@ func (c *accessServiceClient) DeleteToken(ctx context.Context, in *DeleteTokenRe
 	return out, nil
 }
 
+func (c *accessServiceClient) GetSession(ctx context.Context, in *GetSessionRequest, opts ...grpc.CallOption) (*GetSessionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetSessionResponse)
+	err := c.cc.Invoke(ctx, AccessService_GetSession_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessServiceClient) EndSession(ctx context.Context, in *EndSessionRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteResponse)
+	err := c.cc.Invoke(ctx, AccessService_EndSession_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServiceServer is the server API for AccessService service.
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
@@ -3955,6 +4024,10 @@ type AccessServiceServer interface {
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	DeleteToken(context.Context, *DeleteTokenRequest) (*WriteResponse, error)
+	// GetSession returns who the caller is and what the caller may do.
+	GetSession(context.Context, *GetSessionRequest) (*GetSessionResponse, error)
+	// EndSession signs the caller out. It fails unless the credential was created by signing in.
+	EndSession(context.Context, *EndSessionRequest) (*WriteResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }
 
@@ -3991,6 +4064,12 @@ func (UnimplementedAccessServiceServer) CreateToken(context.Context, *CreateToke
 }
 func (UnimplementedAccessServiceServer) DeleteToken(context.Context, *DeleteTokenRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteToken not implemented")
+}
+func (UnimplementedAccessServiceServer) GetSession(context.Context, *GetSessionRequest) (*GetSessionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSession not implemented")
+}
+func (UnimplementedAccessServiceServer) EndSession(context.Context, *EndSessionRequest) (*WriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndSession not implemented")
 }
 func (UnimplementedAccessServiceServer) mustEmbedUnimplementedAccessServiceServer() {}
 func (UnimplementedAccessServiceServer) testEmbeddedByValue()                       {}
@@ -4175,6 +4254,42 @@ func _AccessService_DeleteToken_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AccessService_GetSession_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetSessionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).GetSession(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_GetSession_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).GetSession(ctx, req.(*GetSessionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AccessService_EndSession_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndSessionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).EndSession(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_EndSession_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).EndSession(ctx, req.(*EndSessionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AccessService_ServiceDesc is the grpc.ServiceDesc for AccessService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -4217,6 +4332,14 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteToken",
 			Handler:    _AccessService_DeleteToken_Handler,
+		},
+		{
+			MethodName: "GetSession",
+			Handler:    _AccessService_GetSession_Handler,
+		},
+		{
+			MethodName: "EndSession",
+			Handler:    _AccessService_EndSession_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
