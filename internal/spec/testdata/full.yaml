@@ -292,3 +292,27 @@ apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: by-family}
 spec: {provider: stage, os: {distribution: fedora, release: "42"}, image: {family: fedora}}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: runners}
+spec:
+  os: {distribution: debian, release: "12"}
+  ttl: 720h
+  machineTtl: 24h
+  jobs: {busy: [pgrep, job], done: [test, -e, /run/done], every: 5s, finishWithin: 6h}
+  scaling:
+    min: 1
+    max: 20
+    spare: 1
+    every: 30s
+    shrinkAfter: 10m
+    schedule: [{size: 5, during: {from: "08:00", to: "18:00"}}]
+    demand: {url: "https://ci.example.com/queue", field: items, user: reader, secret: ci-token, perMachine: 2, includesRunning: true}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: consumers}
+spec:
+  os: {distribution: debian, release: "12"}
+  scaling: {max: 4, demand: {command: [redis-cli, llen, jobs], pool: runners}}

@@ -2498,7 +2498,9 @@ type CheckOutcome struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Holds bool                   `protobuf:"varint,2,opt,name=holds,proto3" json:"holds,omitempty"`
 	// The check's output, at most 255 bytes.
-	Found         string `protobuf:"bytes,3,opt,name=found,proto3" json:"found,omitempty"`
+	Found string `protobuf:"bytes,3,opt,name=found,proto3" json:"found,omitempty"`
+	// The exit status of a command that ran to its end.
+	Exit          int32 `protobuf:"varint,4,opt,name=exit,proto3" json:"exit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2552,6 +2554,13 @@ func (x *CheckOutcome) GetFound() string {
 		return x.Found
 	}
 	return ""
+}
+
+func (x *CheckOutcome) GetExit() int32 {
+	if x != nil {
+		return x.Exit
+	}
+	return 0
 }
 
 // Check is a health check. Exactly one of command, tcp, http and dns is set.
@@ -6408,11 +6417,12 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04last\x18\x02 \x03(\tR\x04last\"U\n" +
 	"\vExamination\x122\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x16.agent.v1.CheckOutcomeR\boutcomes\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\bR\x04last\"N\n" +
+	"\x04last\x18\x02 \x01(\bR\x04last\"b\n" +
 	"\fCheckOutcome\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05holds\x18\x02 \x01(\bR\x05holds\x12\x14\n" +
-	"\x05found\x18\x03 \x01(\tR\x05found\"\xe4\x01\n" +
+	"\x05found\x18\x03 \x01(\tR\x05found\x12\x12\n" +
+	"\x04exit\x18\x04 \x01(\x05R\x04exit\"\xe4\x01\n" +
 	"\x05Check\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +

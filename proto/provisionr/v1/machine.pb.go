@@ -434,7 +434,9 @@ type MachineStatus struct {
 	// When the proven generation was recorded.
 	ProvenAt *timestamppb.Timestamp `protobuf:"bytes,29,opt,name=proven_at,json=provenAt,proto3" json:"proven_at,omitempty"`
 	// Why an operator asked to replace the machine. Empty if no replacement is requested.
-	Replace       string `protobuf:"bytes,30,opt,name=replace,proto3" json:"replace,omitempty"`
+	Replace string `protobuf:"bytes,30,opt,name=replace,proto3" json:"replace,omitempty"`
+	// Whether the machine is running a job. Set only in pools with spec.jobs.
+	Job           *JobStatus `protobuf:"bytes,35,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -677,6 +679,13 @@ func (x *MachineStatus) GetReplace() string {
 		return x.Replace
 	}
 	return ""
+}
+
+func (x *MachineStatus) GetJob() *JobStatus {
+	if x != nil {
+		return x.Job
+	}
+	return nil
 }
 
 // Turn is a machine's permission to interrupt its services. It ends when the machine is proven again and the pool's checks pass.
@@ -2047,7 +2056,7 @@ var File_provisionr_v1_machine_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
+	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
 	"\aMachine\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineSpecR\x04spec\x124\n" +
@@ -2066,7 +2075,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xf7\t\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xa9\n" +
+	"\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -2103,7 +2113,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\arelease\x18\x1b \x01(\x04B\x04\xb0\xed\x18\x05R\arelease\x12-\n" +
 	"\x04turn\x18\x1c \x01(\v2\x13.provisionr.v1.TurnB\x04\xb0\xed\x18\x05R\x04turn\x12=\n" +
 	"\tproven_at\x18\x1d \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x05R\bprovenAt\x12\x1e\n" +
-	"\areplace\x18\x1e \x01(\tB\x04\xb0\xed\x18\x05R\areplace\"\x88\x01\n" +
+	"\areplace\x18\x1e \x01(\tB\x04\xb0\xed\x18\x05R\areplace\x120\n" +
+	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusB\x04\xb0\xed\x18\x05R\x03job\"\x88\x01\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
@@ -2318,7 +2329,8 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*Placement)(nil),             // 25: provisionr.v1.Placement
 	(*Spot)(nil),                  // 26: provisionr.v1.Spot
 	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
-	(*Network)(nil),               // 28: provisionr.v1.Network
+	(*JobStatus)(nil),             // 28: provisionr.v1.JobStatus
+	(*Network)(nil),               // 29: provisionr.v1.Network
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
 	21, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
@@ -2343,37 +2355,38 @@ var file_provisionr_v1_machine_proto_depIdxs = []int32{
 	6,  // 19: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
 	5,  // 20: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
 	27, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	27, // 22: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	27, // 23: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	27, // 24: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	27, // 25: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	27, // 26: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	27, // 27: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	27, // 28: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	22, // 29: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	23, // 30: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	16, // 31: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	13, // 32: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	24, // 33: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	25, // 34: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	26, // 35: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	18, // 36: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	19, // 37: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	22, // 38: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	23, // 39: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	24, // 40: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	25, // 41: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	26, // 42: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	28, // 43: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	13, // 44: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	20, // 45: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 46: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	27, // 47: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	28, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	27, // 23: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	27, // 24: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	27, // 25: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	27, // 26: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	27, // 27: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	27, // 28: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	27, // 29: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	22, // 30: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	23, // 31: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	16, // 32: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	13, // 33: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	24, // 34: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	25, // 35: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	26, // 36: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	18, // 37: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	19, // 38: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	22, // 39: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	23, // 40: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	24, // 41: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	25, // 42: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	26, // 43: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	29, // 44: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	13, // 45: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	20, // 46: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 47: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	27, // 48: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -2381,6 +2394,7 @@ func file_provisionr_v1_machine_proto_init() {
 	if File_provisionr_v1_machine_proto != nil {
 		return
 	}
+	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()

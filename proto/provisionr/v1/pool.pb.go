@@ -38,7 +38,9 @@ type Pool struct {
 	// The observed state of the pool. Output only.
 	Status *PoolStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	// The progress of the current generation. Output only.
-	Rollout       *Rollout `protobuf:"bytes,6,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	Rollout *Rollout `protobuf:"bytes,6,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// The state of the pool's lifetime and automatic scaling. Output only.
+	Fleet         *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +113,13 @@ func (x *Pool) GetStatus() *PoolStatus {
 func (x *Pool) GetRollout() *Rollout {
 	if x != nil {
 		return x.Rollout
+	}
+	return nil
+}
+
+func (x *Pool) GetFleet() *FleetStatus {
+	if x != nil {
+		return x.Fleet
 	}
 	return nil
 }
@@ -377,6 +386,15 @@ type PoolSpec struct {
 	Roles []string `protobuf:"bytes,19,rep,name=roles,proto3" json:"roles,omitempty"`
 	// Use spot capacity, which costs less but which the provider can reclaim.
 	Spot *Spot `protobuf:"bytes,20,opt,name=spot,proto3" json:"spot,omitempty"`
+	// The pool's lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so
+	// applying the same value again does not extend it. Default: no limit.
+	Ttl *durationpb.Duration `protobuf:"bytes,21,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// Each machine's lifetime, counted from its launch. An older machine is replaced in its turn. Default: no limit.
+	MachineTtl *durationpb.Duration `protobuf:"bytes,22,opt,name=machine_ttl,json=machineTtl,proto3" json:"machine_ttl,omitempty"`
+	// How to tell that a machine is running a job, or has served its only one.
+	Jobs *Jobs `protobuf:"bytes,23,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	// Sets the size automatically, by schedule or demand. The size field then applies only when the pool is created.
+	Scaling *Scaling `protobuf:"bytes,24,opt,name=scaling,proto3" json:"scaling,omitempty"`
 	// Limits on how many machines may be out of service, and when machines are replaced.
 	Safety *Safety `protobuf:"bytes,30,opt,name=safety,proto3" json:"safety,omitempty"`
 	// Which proofs a machine needs in order to be ready.
@@ -588,6 +606,34 @@ func (x *PoolSpec) GetRoles() []string {
 func (x *PoolSpec) GetSpot() *Spot {
 	if x != nil {
 		return x.Spot
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetMachineTtl() *durationpb.Duration {
+	if x != nil {
+		return x.MachineTtl
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetJobs() *Jobs {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetScaling() *Scaling {
+	if x != nil {
+		return x.Scaling
 	}
 	return nil
 }
@@ -1511,7 +1557,11 @@ type PoolStatus struct {
 	// One of ready, progressing, degraded or deleting.
 	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	// Explains the state.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// What lifetimes, jobs and automatic scaling are doing and will do next, one sentence each.
+	Outlook []string `protobuf:"bytes,10,rep,name=outlook,proto3" json:"outlook,omitempty"`
+	// The number of machines that are in service but have not proven the current generation, and so do not count as ready.
+	Behind        uint32 `protobuf:"varint,11,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1574,11 +1624,25 @@ func (x *PoolStatus) GetMessage() string {
 	return ""
 }
 
+func (x *PoolStatus) GetOutlook() []string {
+	if x != nil {
+		return x.Outlook
+	}
+	return nil
+}
+
+func (x *PoolStatus) GetBehind() uint32 {
+	if x != nil {
+		return x.Behind
+	}
+	return 0
+}
+
 var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xbb\x02\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xf3\x02\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -1588,7 +1652,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x123\n" +
 	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.PoolSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x121\n" +
 	"\x06status\x18\x05 \x01(\v2\x19.provisionr.v1.PoolStatusR\x06status\x126\n" +
-	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\"\x92\x02\n" +
+	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
+	"\x05fleet\x18\n" +
+	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\"\x92\x02\n" +
 	"\aRollout\x12\x18\n" +
 	"\asettled\x18\x01 \x01(\x04R\asettled\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\rR\amembers\x12\x16\n" +
@@ -1609,7 +1675,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x04spec\x18\x03 \x01(\v2\x17.provisionr.v1.PoolSpecR\x04spec\x12*\n" +
 	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12-\n" +
 	"\x06caller\x18\x05 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12\x16\n" +
-	"\x06proven\x18\x06 \x01(\bR\x06proven\"\x86\x13\n" +
+	"\x06proven\x18\x06 \x01(\bR\x06proven\"\x86\x15\n" +
 	"\bPoolSpec\x12\x1c\n" +
 	"\x04size\x18\x01 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12(\n" +
 	"\bmin_size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NH\x00R\aminSize\x88\x01\x01\x12#\n" +
@@ -1631,7 +1697,13 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\tvariables\x18\x11 \x03(\v2&.provisionr.v1.PoolSpec.VariablesEntryB4\xbaH1\x9a\x01.\x10\xf4\x03\"!r\x1f2\x1d^[A-Za-z_][A-Za-z0-9_]{0,62}$*\x06r\x04(\x80\x80\x01R\tvariables\x12I\n" +
 	"\aaliases\x18\x12 \x03(\tB/\xbaH,\x92\x01)\x10\x10\"%r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\aaliases\x12G\n" +
 	"\x05roles\x18\x13 \x03(\tB1\xbaH.\x92\x01+\x10\x10\x18\x01\"%r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x05roles\x12'\n" +
-	"\x04spot\x18\x14 \x01(\v2\x13.provisionr.v1.SpotR\x04spot\x12-\n" +
+	"\x04spot\x18\x14 \x01(\v2\x13.provisionr.v1.SpotR\x04spot\x12C\n" +
+	"\x03ttl\x18\x15 \x01(\v2\x19.google.protobuf.DurationB\x16\xbaH\x0f\xaa\x01\f\"\x06\b\x80\x86\xb0\x96\x012\x02\b\n" +
+	"\xb0\xed\x18\x05R\x03ttl\x12R\n" +
+	"\vmachine_ttl\x18\x16 \x01(\v2\x19.google.protobuf.DurationB\x16\xbaH\x0f\xaa\x01\f\"\x06\b\x80\x86\xb0\x96\x012\x02\b<\xb0\xed\x18\x05R\n" +
+	"machineTtl\x12-\n" +
+	"\x04jobs\x18\x17 \x01(\v2\x13.provisionr.v1.JobsB\x04\xb0\xed\x18\x05R\x04jobs\x126\n" +
+	"\ascaling\x18\x18 \x01(\v2\x16.provisionr.v1.ScalingB\x04\xb0\xed\x18\x05R\ascaling\x12-\n" +
 	"\x06safety\x18\x1e \x01(\v2\x15.provisionr.v1.SafetyR\x06safety\x123\n" +
 	"\x06verify\x18\x1f \x01(\v2\x1b.provisionr.v1.VerifyPolicyR\x06verify\x12+\n" +
 	"\x04mode\x18  \x01(\tB\x17\xbaH\x14r\x12R\x00R\aenforceR\x05auditR\x04mode\x12@\n" +
@@ -1733,13 +1805,16 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\xbaH\a\x92\x01\x04\x10@\x18\x01R\n" +
 	"unprovable\x122\n" +
 	"\bprofiles\x18\x02 \x03(\tB\x16\xbaH\x13\x92\x01\x10\x10\b\x18\x01\"\n" +
-	"r\bR\x06hadoopR\bprofiles\"n\n" +
+	"r\bR\x06hadoopR\bprofiles\"\xa0\x01\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\rR\bmachines\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessageBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
+	"\aoutlook\x18\n" +
+	" \x03(\tR\aoutlook\x12\x16\n" +
+	"\x06behind\x18\v \x01(\rR\x06behindBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_pool_proto_rawDescOnce sync.Once
@@ -1772,77 +1847,85 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	nil,                           // 14: provisionr.v1.PoolSpec.VariablesEntry
 	nil,                           // 15: provisionr.v1.PoolSpec.SysctlEntry
 	(*Metadata)(nil),              // 16: provisionr.v1.Metadata
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(*Caller)(nil),                // 18: provisionr.v1.Caller
-	(*Repository)(nil),            // 19: provisionr.v1.Repository
-	(*Package)(nil),               // 20: provisionr.v1.Package
-	(*File)(nil),                  // 21: provisionr.v1.File
-	(*UserAccount)(nil),           // 22: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 23: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 24: provisionr.v1.Firewall
-	(*Service)(nil),               // 25: provisionr.v1.Service
-	(*Download)(nil),              // 26: provisionr.v1.Download
-	(*Group)(nil),                 // 27: provisionr.v1.Group
-	(*Ssh)(nil),                   // 28: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 29: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 30: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 31: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 32: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 33: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 34: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 35: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 36: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 37: provisionr.v1.Check
-	(*durationpb.Duration)(nil),   // 38: google.protobuf.Duration
+	(*FleetStatus)(nil),           // 17: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*Caller)(nil),                // 19: provisionr.v1.Caller
+	(*Repository)(nil),            // 20: provisionr.v1.Repository
+	(*Package)(nil),               // 21: provisionr.v1.Package
+	(*File)(nil),                  // 22: provisionr.v1.File
+	(*UserAccount)(nil),           // 23: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 24: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 25: provisionr.v1.Firewall
+	(*Service)(nil),               // 26: provisionr.v1.Service
+	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
+	(*Jobs)(nil),                  // 28: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 29: provisionr.v1.Scaling
+	(*Download)(nil),              // 30: provisionr.v1.Download
+	(*Group)(nil),                 // 31: provisionr.v1.Group
+	(*Ssh)(nil),                   // 32: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 33: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 34: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 35: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 36: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 37: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 38: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 39: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 40: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 41: provisionr.v1.Check
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	16, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
 	3,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
 	13, // 2: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
 	1,  // 3: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	17, // 4: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	3,  // 5: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	17, // 6: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	18, // 7: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	5,  // 8: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	6,  // 9: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	8,  // 10: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	9,  // 11: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	19, // 12: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	20, // 13: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	21, // 14: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	22, // 15: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	23, // 16: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	24, // 17: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	25, // 18: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	14, // 19: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	10, // 20: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	11, // 21: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	12, // 22: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	26, // 23: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	27, // 24: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	28, // 25: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	15, // 26: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	29, // 27: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	30, // 28: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	31, // 29: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	32, // 30: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	33, // 31: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	34, // 32: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	35, // 33: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	4,  // 34: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	36, // 35: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	37, // 36: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	7,  // 37: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	7,  // 38: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	38, // 39: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	38, // 40: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	38, // 41: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	17, // 4: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	18, // 5: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	3,  // 6: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	18, // 7: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	19, // 8: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	5,  // 9: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	6,  // 10: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	8,  // 11: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	9,  // 12: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	20, // 13: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	21, // 14: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	22, // 15: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	23, // 16: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	24, // 17: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	25, // 18: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	26, // 19: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	14, // 20: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	10, // 21: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	27, // 22: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	27, // 23: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	28, // 24: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	29, // 25: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	11, // 26: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	12, // 27: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	30, // 28: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	31, // 29: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	32, // 30: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	15, // 31: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	33, // 32: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	34, // 33: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	35, // 34: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	36, // 35: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	37, // 36: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	38, // 37: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	39, // 38: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	4,  // 39: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	40, // 40: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	41, // 41: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	7,  // 42: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	7,  // 43: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	27, // 44: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	27, // 45: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	27, // 46: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -1851,6 +1934,7 @@ func file_provisionr_v1_pool_proto_init() {
 		return
 	}
 	file_provisionr_v1_assumptions_proto_init()
+	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_access_proto_init()
 	file_provisionr_v1_meta_proto_init()

@@ -411,7 +411,9 @@ type Change struct {
 	Losses []string `protobuf:"bytes,9,rep,name=losses,proto3" json:"losses,omitempty"`
 	// The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a
 	// time; or why no prediction is available.
-	Interrupts    []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
+	Interrupts []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
+	// What the pool's lifetimes, jobs and automatic scaling will do later, one sentence each.
+	Outlook       []string `protobuf:"bytes,15,rep,name=outlook,proto3" json:"outlook,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,6 +514,13 @@ func (x *Change) GetLosses() []string {
 func (x *Change) GetInterrupts() []string {
 	if x != nil {
 		return x.Interrupts
+	}
+	return nil
+}
+
+func (x *Change) GetOutlook() []string {
+	if x != nil {
+		return x.Outlook
 	}
 	return nil
 }
@@ -9770,7 +9779,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\"q\n" +
 	"\fPlanResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa0\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xba\x02\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -9784,7 +9793,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"interrupts\x18\n" +
 	" \x03(\tR\n" +
-	"interrupts\"O\n" +
+	"interrupts\x12\x18\n" +
+	"\aoutlook\x18\x0f \x03(\tR\aoutlook\"O\n" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +

@@ -199,6 +199,9 @@ type Command struct {
 	//	*Command_AnswerGate
 	//	*Command_SteerRun
 	//	*Command_SeeTriggers
+	//	*Command_RecordJobs
+	//	*Command_Autoscale
+	//	*Command_ExpirePool
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
@@ -632,6 +635,33 @@ func (x *Command) GetSeeTriggers() *SeeTriggers {
 	return nil
 }
 
+func (x *Command) GetRecordJobs() *RecordJobs {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordJobs); ok {
+			return x.RecordJobs
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAutoscale() *Autoscale {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Autoscale); ok {
+			return x.Autoscale
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExpirePool() *ExpirePool {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ExpirePool); ok {
+			return x.ExpirePool
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -822,6 +852,18 @@ type Command_SeeTriggers struct {
 	SeeTriggers *SeeTriggers `protobuf:"bytes,54,opt,name=see_triggers,json=seeTriggers,proto3,oneof"`
 }
 
+type Command_RecordJobs struct {
+	RecordJobs *RecordJobs `protobuf:"bytes,70,opt,name=record_jobs,json=recordJobs,proto3,oneof"`
+}
+
+type Command_Autoscale struct {
+	Autoscale *Autoscale `protobuf:"bytes,71,opt,name=autoscale,proto3,oneof"`
+}
+
+type Command_ExpirePool struct {
+	ExpirePool *ExpirePool `protobuf:"bytes,72,opt,name=expire_pool,json=expirePool,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_PutMember) isCommand_Kind() {}
@@ -907,6 +949,12 @@ func (*Command_AnswerGate) isCommand_Kind() {}
 func (*Command_SteerRun) isCommand_Kind() {}
 
 func (*Command_SeeTriggers) isCommand_Kind() {}
+
+func (*Command_RecordJobs) isCommand_Kind() {}
+
+func (*Command_Autoscale) isCommand_Kind() {}
+
+func (*Command_ExpirePool) isCommand_Kind() {}
 
 // Precondition requires that an object exists or, with absent, that it does not.
 type Precondition struct {
@@ -2038,6 +2086,175 @@ func (x *RemoveMachine) GetId() string {
 	return ""
 }
 
+// RecordJobs records which machines are running jobs.
+type RecordJobs struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By machine ID. An empty state clears the record.
+	Machines      map[string]*v1.JobStatus `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordJobs) Reset() {
+	*x = RecordJobs{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordJobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordJobs) ProtoMessage() {}
+
+func (x *RecordJobs) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
+func (*RecordJobs) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
+	if x != nil {
+		return x.Machines
+	}
+	return nil
+}
+
+// Autoscale records a decision about a pool's size, and resizes the pool.
+type Autoscale struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// These two must match the pool.
+	Uid           string            `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	Generation    uint64            `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Size          uint32            `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	Status        *v1.ScalingStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Autoscale) Reset() {
+	*x = Autoscale{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Autoscale) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Autoscale) ProtoMessage() {}
+
+func (x *Autoscale) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
+func (*Autoscale) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Autoscale) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *Autoscale) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *Autoscale) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Autoscale) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Autoscale) GetStatus() *v1.ScalingStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+// ExpirePool deletes a pool whose ttl has ended. A pool with spec.jobs is only emptied while it still has machines.
+type ExpirePool struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpirePool) Reset() {
+	*x = ExpirePool{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpirePool) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpirePool) ProtoMessage() {}
+
+func (x *ExpirePool) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
+func (*ExpirePool) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ExpirePool) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
 // StartRun records a new run, provided that its workflow still has this generation.
 type StartRun struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -2051,7 +2268,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2280,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2293,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -2114,7 +2331,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2343,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2356,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -2192,7 +2409,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2421,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2434,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -2296,7 +2513,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2525,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2538,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -2357,7 +2574,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2586,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2599,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -2417,7 +2634,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2429,7 +2646,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2442,7 +2659,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -2483,7 +2700,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2712,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2725,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetPhase) GetId() string {
@@ -2608,7 +2825,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2837,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2850,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BindKey) GetId() string {
@@ -2674,7 +2891,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2903,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2916,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Quarantine) GetId() string {
@@ -2726,7 +2943,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2955,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2968,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -2783,7 +3000,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +3012,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +3025,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -2855,7 +3072,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +3084,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +3097,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -2911,7 +3128,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3140,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3153,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Authority) GetId() string {
@@ -2990,7 +3207,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3219,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3232,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -3043,7 +3260,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3055,7 +3272,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3068,7 +3285,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -3119,7 +3336,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3348,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3361,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3178,7 +3395,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3407,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3420,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -3224,7 +3441,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3453,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3466,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -3270,7 +3487,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3499,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3512,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -3326,7 +3543,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3338,7 +3555,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,7 +3568,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -3395,7 +3612,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3624,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3637,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinToken) GetId() string {
@@ -3460,7 +3677,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3689,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3702,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -3506,7 +3723,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3735,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3748,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -3564,7 +3781,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3793,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3806,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3613,7 +3830,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3842,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3855,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Revocation) GetId() string {
@@ -3671,7 +3888,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3683,7 +3900,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3696,7 +3913,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -3717,7 +3934,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3729,7 +3946,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3742,7 +3959,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -3769,7 +3986,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3781,7 +3998,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3794,7 +4011,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -3815,7 +4032,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3827,7 +4044,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3840,7 +4057,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BootStage) GetId() string {
@@ -3879,7 +4096,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +4108,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +4121,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -4079,7 +4296,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4308,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4321,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4137,7 +4354,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4366,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4379,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -4212,7 +4429,7 @@ var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -4220,7 +4437,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xbb\x16\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xfa\x17\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -4276,7 +4493,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\vanswer_gate\x184 \x01(\v2\x16.raftlog.v1.AnswerGateB\x04\xb0\xed\x18\x05H\x00R\n" +
 	"answerGate\x129\n" +
 	"\tsteer_run\x185 \x01(\v2\x14.raftlog.v1.SteerRunB\x04\xb0\xed\x18\x05H\x00R\bsteerRun\x12B\n" +
-	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersB\x04\xb0\xed\x18\x05H\x00R\vseeTriggers\x12C\n" +
+	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersB\x04\xb0\xed\x18\x05H\x00R\vseeTriggers\x12?\n" +
+	"\vrecord_jobs\x18F \x01(\v2\x16.raftlog.v1.RecordJobsB\x04\xb0\xed\x18\x05H\x00R\n" +
+	"recordJobs\x12;\n" +
+	"\tautoscale\x18G \x01(\v2\x15.raftlog.v1.AutoscaleB\x04\xb0\xed\x18\x05H\x00R\tautoscale\x12?\n" +
+	"\vexpire_pool\x18H \x01(\v2\x16.raftlog.v1.ExpirePoolB\x04\xb0\xed\x18\x05H\x00R\n" +
+	"expirePool\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
 	"\x04kind\"\x82\x01\n" +
@@ -4357,7 +4579,24 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x1f\n" +
 	"\rRemoveMachine\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\x83\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xa5\x01\n" +
+	"\n" +
+	"RecordJobs\x12@\n" +
+	"\bmachines\x18\x01 \x03(\v2$.raftlog.v1.RecordJobs.MachinesEntryR\bmachines\x1aU\n" +
+	"\rMachinesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.provisionr.v1.JobStatusR\x05value:\x028\x01\"\x9b\x01\n" +
+	"\tAutoscale\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x10\n" +
+	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\rR\x04size\x124\n" +
+	"\x06status\x18\x05 \x01(\v2\x1c.provisionr.v1.ScalingStatusR\x06status\" \n" +
+	"\n" +
+	"ExpirePool\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\"\x83\x01\n" +
 	"\bStartRun\x12,\n" +
 	"\x03run\x18\x01 \x01(\v2\x1a.provisionr.v1.WorkflowRunR\x03run\x12\x1e\n" +
 	"\n" +
@@ -4538,7 +4777,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: raftlog.v1.Entry
 	(*Request)(nil),               // 1: raftlog.v1.Request
@@ -4562,166 +4801,178 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*SteerRollout)(nil),          // 19: raftlog.v1.SteerRollout
 	(*ReplaceMachine)(nil),        // 20: raftlog.v1.ReplaceMachine
 	(*RemoveMachine)(nil),         // 21: raftlog.v1.RemoveMachine
-	(*StartRun)(nil),              // 22: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),           // 23: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),            // 24: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),            // 25: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),              // 26: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),           // 27: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),              // 28: raftlog.v1.SetPhase
-	(*BindKey)(nil),               // 29: raftlog.v1.BindKey
-	(*Quarantine)(nil),            // 30: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),           // 31: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),         // 32: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),           // 33: raftlog.v1.RecordEvent
-	(*Authority)(nil),             // 34: raftlog.v1.Authority
-	(*PutAuthority)(nil),          // 35: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),             // 36: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),          // 37: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),            // 38: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),         // 39: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),             // 40: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),           // 41: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),             // 42: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),          // 43: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),          // 44: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),       // 45: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),            // 46: raftlog.v1.Revocation
-	(*Revoke)(nil),                // 47: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),      // 48: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),         // 49: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),             // 50: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),        // 51: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 52: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),        // 53: raftlog.v1.AppliedRequest
-	nil,                           // 54: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil), // 55: google.protobuf.Timestamp
-	(*v1.Caller)(nil),             // 56: provisionr.v1.Caller
-	(*v1.Version)(nil),            // 57: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),       // 58: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),            // 59: provisionr.v1.Cluster
-	(*v1.Object)(nil),             // 60: provisionr.v1.Object
-	(*v1.Member)(nil),             // 61: provisionr.v1.Member
-	(*v1.Notice)(nil),             // 62: provisionr.v1.Notice
-	(*v1.WorkflowRun)(nil),        // 63: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 64: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 65: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 66: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 67: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 68: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 69: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 70: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 71: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 72: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 73: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 74: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 75: provisionr.v1.ZoneKey
+	(*RecordJobs)(nil),            // 22: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),             // 23: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),            // 24: raftlog.v1.ExpirePool
+	(*StartRun)(nil),              // 25: raftlog.v1.StartRun
+	(*SeeTriggers)(nil),           // 26: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),            // 27: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),            // 28: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),              // 29: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),           // 30: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),              // 31: raftlog.v1.SetPhase
+	(*BindKey)(nil),               // 32: raftlog.v1.BindKey
+	(*Quarantine)(nil),            // 33: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),           // 34: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),         // 35: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),           // 36: raftlog.v1.RecordEvent
+	(*Authority)(nil),             // 37: raftlog.v1.Authority
+	(*PutAuthority)(nil),          // 38: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),             // 39: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),          // 40: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),            // 41: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),         // 42: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),             // 43: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),           // 44: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),             // 45: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),          // 46: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),          // 47: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),       // 48: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),            // 49: raftlog.v1.Revocation
+	(*Revoke)(nil),                // 50: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),      // 51: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),         // 52: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),             // 53: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),        // 54: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 55: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),        // 56: raftlog.v1.AppliedRequest
+	nil,                           // 57: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                           // 58: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
+	(*v1.Caller)(nil),             // 60: provisionr.v1.Caller
+	(*v1.Version)(nil),            // 61: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),       // 62: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),            // 63: provisionr.v1.Cluster
+	(*v1.Object)(nil),             // 64: provisionr.v1.Object
+	(*v1.Member)(nil),             // 65: provisionr.v1.Member
+	(*v1.Notice)(nil),             // 66: provisionr.v1.Notice
+	(*v1.ScalingStatus)(nil),      // 67: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),        // 68: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),            // 69: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),         // 70: provisionr.v1.MachineRun
+	(*v1.Event)(nil),              // 71: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),     // 72: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),      // 73: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                 // 74: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),       // 75: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),        // 76: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),              // 77: provisionr.v1.Proof
+	(*v1.Facts)(nil),              // 78: provisionr.v1.Facts
+	(*v1.Secret)(nil),             // 79: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),            // 80: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),          // 81: provisionr.v1.JobStatus
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
-	1,  // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	55, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	56, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
-	2,  // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
-	5,  // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
-	6,  // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
-	7,  // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
-	9,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
-	10, // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
-	11, // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
-	12, // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	27, // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	28, // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	29, // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	30, // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	31, // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	32, // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	33, // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	35, // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	37, // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	43, // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	44, // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	45, // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	48, // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	49, // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	50, // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	13, // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	14, // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	15, // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	40, // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	41, // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	38, // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	39, // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	8,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	16, // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	17, // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	18, // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	19, // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	20, // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	21, // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	47, // 40: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	4,  // 41: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	22, // 42: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	24, // 43: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	25, // 44: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	26, // 45: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	23, // 46: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	3,  // 47: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	57, // 48: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	58, // 49: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	59, // 50: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	60, // 51: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	61, // 52: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	60, // 53: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	62, // 54: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	55, // 55: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	55, // 56: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	63, // 57: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	55, // 58: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	64, // 59: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	65, // 60: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	66, // 61: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	67, // 62: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	68, // 63: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	55, // 64: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	69, // 65: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	69, // 66: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	55, // 67: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	70, // 68: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	55, // 69: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	71, // 70: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	72, // 71: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	66, // 72: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	73, // 73: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	66, // 74: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	55, // 75: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	34, // 76: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	54, // 77: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	36, // 78: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	74, // 79: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	75, // 80: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	75, // 81: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	74, // 82: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	55, // 83: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	55, // 84: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	42, // 85: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	55, // 86: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	46, // 87: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	52, // 88: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	59, // 89: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	60, // 90: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	72, // 91: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	34, // 92: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	36, // 93: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	42, // 94: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	53, // 95: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	46, // 96: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	57, // 97: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	57, // 98: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	99, // [99:99] is the sub-list for method output_type
-	99, // [99:99] is the sub-list for method input_type
-	99, // [99:99] is the sub-list for extension type_name
-	99, // [99:99] is the sub-list for extension extendee
-	0,  // [0:99] is the sub-list for field type_name
+	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
+	59,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	60,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	2,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
+	5,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
+	6,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
+	7,   // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
+	9,   // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
+	10,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
+	11,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
+	12,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
+	30,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	31,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	32,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	33,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	34,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	35,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	36,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	38,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	40,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	46,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	47,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	48,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	51,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	52,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	53,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	13,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	14,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	15,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	43,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	44,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	41,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	42,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	8,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	16,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	17,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	18,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	19,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	20,  // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	21,  // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	50,  // 40: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	4,   // 41: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	25,  // 42: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	27,  // 43: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	28,  // 44: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	29,  // 45: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	26,  // 46: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	22,  // 47: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	23,  // 48: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	24,  // 49: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	3,   // 50: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	61,  // 51: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	62,  // 52: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	63,  // 53: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	64,  // 54: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	65,  // 55: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	64,  // 56: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	66,  // 57: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	59,  // 58: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	59,  // 59: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	57,  // 60: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	67,  // 61: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	68,  // 62: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	59,  // 63: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	69,  // 64: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	70,  // 65: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	71,  // 66: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	72,  // 67: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	73,  // 68: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	59,  // 69: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	74,  // 70: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	74,  // 71: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	59,  // 72: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	75,  // 73: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	59,  // 74: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	76,  // 75: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	77,  // 76: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	71,  // 77: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	78,  // 78: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	71,  // 79: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	59,  // 80: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	37,  // 81: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	58,  // 82: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	39,  // 83: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	79,  // 84: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	80,  // 85: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	80,  // 86: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	79,  // 87: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	59,  // 88: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	59,  // 89: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	45,  // 90: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	59,  // 91: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	49,  // 92: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	55,  // 93: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	63,  // 94: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	64,  // 95: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	77,  // 96: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	37,  // 97: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	39,  // 98: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	45,  // 99: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	56,  // 100: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	49,  // 101: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	61,  // 102: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	61,  // 103: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	81,  // 104: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	105, // [105:105] is the sub-list for method output_type
+	105, // [105:105] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -4773,10 +5024,13 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_AnswerGate)(nil),
 		(*Command_SteerRun)(nil),
 		(*Command_SeeTriggers)(nil),
+		(*Command_RecordJobs)(nil),
+		(*Command_Autoscale)(nil),
+		(*Command_ExpirePool)(nil),
 	}
 	file_raftlog_v1_log_proto_msgTypes[19].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[51].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[54].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -4794,7 +5048,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
