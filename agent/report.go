@@ -37,7 +37,7 @@ type reporter struct {
 	busy *time.Timer
 	// proofs are the outcomes as they were last put into the outbox, by machine and assumption.
 	proofs map[string]*agentv1.Proof
-	// whole says that the next set is to be reported whole.
+	// whole requests that the next set be reported in full.
 	whole bool
 	// facts are the newest; untold says that the next report takes them along.
 	facts  *agentv1.Facts
@@ -118,7 +118,7 @@ func (r *reporter) connected() {
 
 // proven notes a whole set of proofs, and reports those that changed, or all. One that is no longer made, as about a peer
 // that is gone, is reported without a state, which removes it. The hash is that of the desired state that all of the set was
-// made under; it is empty where there is none.
+// made under; it is empty if there is none.
 func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

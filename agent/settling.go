@@ -24,7 +24,7 @@ type settling struct {
 
 // moment is what a machine was when something was asked of it.
 type moment struct {
-	// hash is that of the desired state that it had settled in; empty where there is none.
+	// hash is that of the desired state that it had settled in; empty if there is none.
 	hash string
 	// since is when a run last changed something.
 	since time.Time

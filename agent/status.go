@@ -155,7 +155,7 @@ func (f *statusFile) recordRun(r converge.Report) {
 	})
 }
 
-// next is the status after a run that found what is to be interrupted.
+// next is the status after a run has determined the required interruptions.
 func (t *TurnStatus) next(interrupts []string) *TurnStatus {
 	if len(interrupts) == 0 {
 		return nil

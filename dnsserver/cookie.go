@@ -20,7 +20,7 @@ const (
 
 const cookieVersion = 1
 
-// secrets are the keys of server cookies: cookies are made with the first and accepted of both. A zero key is none.
+// secrets are the keys of server cookies: the first signs, and both verify. A zero key is unset.
 type secrets [2][16]byte
 
 // check reports whether a cookie option has a server cookie that one of our servers gave that client at that address.

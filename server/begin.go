@@ -24,7 +24,7 @@ const featureLevel = fsm.Level
 // localName names the provider of system containers and its network.
 const localName = "local"
 
-// belong makes this member one of a cluster, if it is none yet. It returns the material of a cluster that is about to
+// belong makes this server a cluster member, unless it is one. It returns the material of a cluster that is about to
 // begin; then the member belongs to it only after beginCluster.
 func (s *Server) belong(ctx context.Context) (*ca.Material, error) {
 	if s.id.who != nil {

@@ -164,7 +164,7 @@ func (k *dataKey) step(ctx context.Context) time.Duration {
 	} else if err := k.mend(ctx, f); err == nil {
 		return keySettle
 	} else if ctx.Err() == nil && !errs.Is(err, errs.Conflict) { // someone else changes the key: it is looked at again
-		k.warn(ctx, fmt.Sprintf("%s: server %s cannot mend it: %v", text, k.self, err), true)
+		k.warn(ctx, fmt.Sprintf("%s: server %s cannot repair it: %v", text, k.self, err), true)
 	}
 	k.pause = min(2*k.pause, maxKeyPause)
 	k.due = time.Now().Add(k.pause)
@@ -237,7 +237,7 @@ func (k *dataKey) warn(ctx context.Context, message string, event bool) {
 
 func (k *dataKey) record(ctx context.Context, e *provisionrv1.Event) {
 	if !e.GetWarning() {
-		k.log.Info("the data key was mended", "event", e.GetReason(), "message", e.GetMessage())
+		k.log.Info("the data key was repaired", "event", e.GetReason(), "message", e.GetMessage())
 	}
 	ctx, cancel := context.WithTimeout(ctx, sayTimeout)
 	defer cancel()

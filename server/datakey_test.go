@@ -201,7 +201,7 @@ func TestDataKey(t *testing.T) {
 			k.run()
 			k.after(time.Minute)
 			k.opens("b", "c")
-			k.expect("DataKeyFault", "server a cannot mend it: cannot unwrap data key")
+			k.expect("DataKeyFault", "server a cannot repair it: cannot unwrap data key")
 			k.expect("DataKeyWrapped", "server b wrapped the data key for server c")
 		},
 		"a member that is no server of raft": func(k *keyed) {
@@ -265,7 +265,7 @@ func TestDataKey(t *testing.T) {
 			k.run()
 			k.after(24 * time.Hour)
 			k.opens("a", "c")
-			k.expect("DataKeyFault", "server a cannot mend it", "server c cannot mend it")
+			k.expect("DataKeyFault", "server a cannot repair it", "server c cannot repair it")
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: k.record("b")}}})
 			k.after(2 * maxKeyPause)
 			k.opens("a", "b", "c")

@@ -43,7 +43,7 @@ func (s *Server) located(member, address string) string {
 	return address
 }
 
-// addressOf returns the address at which a member is to be found, or "".
+// addressOf returns a member's address, or "".
 func (s *Server) addressOf(member string) string {
 	address := s.store.Read().Member(member).GetRaftAddress()
 	if known := s.known(); address == "" && known != nil {

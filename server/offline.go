@@ -176,7 +176,7 @@ func Restore(dir, identityDir string, snapshot io.Reader, logger *slog.Logger) (
 	if err != nil {
 		return "", err
 	}
-	message := fmt.Sprintf("server %s began the cluster anew from a snapshot of entry %d; removed: %s", o.Name,
+	message := fmt.Sprintf("server %s recreated the cluster from a snapshot of entry %d; removed: %s", o.Name,
 		saved.Read().Version().GetIndex(), strings.Join(othersOf(saved.Read(), o.Name), ", "))
 	err = o.found(saved, message)
 	return o.Name, errors.Join(err, o.Close())

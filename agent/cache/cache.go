@@ -60,7 +60,7 @@ func Open(dir string) (*Cache, error) {
 func (c *Cache) Close() error { return c.root.Close() }
 
 // Read returns the desired state in a cache directory that another process may be using; it changes nothing.
-// The result is nil where there is none that is whole.
+// The result is nil if no complete state exists.
 func Read(dir string) (*desired.State, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -220,7 +220,7 @@ func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	return state, nil
 }
 
-// Load returns the desired state that was committed last, or nil if there is none that is whole.
+// Load returns the desired state that was committed last, or nil if no complete one exists.
 func (c *Cache) Load() *desired.State {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,13 +24,13 @@ const (
 	maxUndos = 10
 )
 
-// Undo undoes a change that is not confirmed, and returns it; nil where there is none. It is what the watchdog calls, in a
+// Undo undoes a change that is not confirmed, and returns it; nil if there is none. It is what the watchdog calls, in a
 // process of its own.
 func Undo(ctx context.Context, h *host.Host, why string) (*Pending, error) {
 	return undo(ctx, h, why, rejectedFor)
 }
 
-// Recover undoes what an agent that is gone left unconfirmed. It is to be called before anything converges.
+// Recover undoes changes that a previous agent process left unconfirmed. Call it before converging.
 func Recover(ctx context.Context, h *host.Host) (*Pending, error) {
 	return undo(ctx, h, interrupted, interruptedFor)
 }

@@ -28,11 +28,11 @@ type State struct {
 	Members map[string][]*agentv1.Member
 	// VPN are all nodes of the machine's WireGuard network, this machine included.
 	VPN []*agentv1.VpnNode
-	// Secrets answers the values that files and templates refer to. It is nil where there is none to ask.
+	// Secrets supplies the values that files and templates refer to. It may be nil.
 	Secrets Secrets
-	// HostCertifier signs the machine's SSH host keys. It is nil where there is none to ask.
+	// HostCertifier signs the machine's SSH host keys. It may be nil.
 	HostCertifier HostCertifier
-	// Programs brings further programs of ours, as the userspace WireGuard. It is nil where there is none to ask.
+	// Programs downloads helper programs, such as user-space WireGuard. It may be nil.
 	Programs Programs
 }
 

@@ -16,7 +16,7 @@ import (
 // (systemd-system.conf(5)), so that systemd's reason is seen before ours.
 const jobTimeout = 3 * time.Minute
 
-// Systemd is the real service manager, over the system bus or, where there is none, systemd's private socket.
+// Systemd is the real service manager, over the system bus or, if there is none, systemd's private socket.
 // The connection is made when it is first needed and made again when it broke. Safe for several goroutines.
 type Systemd struct {
 	host     Host

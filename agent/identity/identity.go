@@ -63,7 +63,7 @@ type state struct {
 	ClockOffset time.Duration `json:"clock_offset_ns"`
 }
 
-// Open reads the identity, and makes the key where there is none. A bootstrap file of another machine or cluster than the
+// Open reads the identity, and makes the key if there is none. A bootstrap file of another machine or cluster than the
 // identity on disk, with a token in it, starts a new identity: the disk was reused.
 func Open(c Config) (*Identity, error) {
 	if c.Logger == nil {

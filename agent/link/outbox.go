@@ -42,7 +42,7 @@ func NewOutbox() *Outbox {
 	return &Outbox{ready: make(chan struct{}, 1), acked: make(chan struct{})}
 }
 
-// Put merges a report into what is to be sent. Its status replaces the older one. Its sequence is ignored.
+// Put merges a report into the pending one. Its status replaces the older one. Its sequence is ignored.
 func (o *Outbox) Put(r *agentv1.Report) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

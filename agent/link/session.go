@@ -24,7 +24,7 @@ const (
 type session struct {
 	*Link
 	stream grpc.BidiStreamingClient[agentv1.AgentMessage, agentv1.ServerMessage]
-	// queue is what is to be sent, beside reports.
+	// queue holds pending messages other than reports.
 	queue chan *agentv1.AgentMessage
 	// tasks are the goroutines of the session.
 	tasks sync.WaitGroup

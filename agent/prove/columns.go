@@ -8,7 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// repairs is what is to be done about most differences: nothing.
+// repairs is the remedy for most differences: the agent repairs them itself.
 const repairs = "the agent repairs it in its next run"
 
 // always are the questions that every machine answers. Whole outlives the set: sshd may take its time.
@@ -109,7 +109,7 @@ func sharedKernel(expected string) verdict {
 	return unprovable(expected, "it belongs to the host's kernel, which this machine shares", "use provider qemu, where a machine has its own kernel")
 }
 
-// enforced changes what is to be done where the agent may not do it.
+// enforced changes the remedy when the agent is not allowed to repair.
 func enforced(s *desired.State, list []proof) []proof {
 	if !s.Pool.GetAudit() {
 		return list

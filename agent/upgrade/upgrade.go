@@ -248,7 +248,7 @@ func Booted(h *host.Host, bootID string) (bool, error) {
 	})
 }
 
-// takeBack makes the link lead to the old program again where an upgrade is under way, and it is to be.
+// takeBack points the link at the old program again if an upgrade in progress must be rolled back.
 func takeBack(h *host.Host, why string, wanted func(*record) bool) (bool, error) {
 	release, err := h.Lock(lockPath)
 	if err != nil {

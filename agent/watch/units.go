@@ -200,7 +200,7 @@ func (u *units) propertyChanged(s *dbus.Signal) bool {
 // systemBus is the real bus.
 type systemBus struct{ conn *dbus.Conn }
 
-// connectBus connects to the system bus or, where there is none, as in small systems and early in the boot, to systemd itself.
+// connectBus connects to the system bus or, if there is none, as in small systems and early in the boot, to systemd itself.
 func connectBus(ctx context.Context) (bus, error) {
 	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err == nil {

@@ -23,7 +23,7 @@ type Config struct {
 	Root string
 	// Touch is called with the triggers that something happened to. It must return soon. Required.
 	Touch func(...converge.Trigger)
-	// Lost is called when events may have been missed: all is to be checked. Required.
+	// Lost is called when events may have been missed, so everything must be checked. Required.
 	Lost func()
 	// Logger of sources that end. Required.
 	Logger *slog.Logger

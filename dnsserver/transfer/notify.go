@@ -247,7 +247,7 @@ func notification(z *zone.Zone) []byte {
 	return appendBody(append(msg, 0xc0, headerSize), z.SOA())
 }
 
-// awaited is a query of ours whose answer is awaited.
+// awaited is an outgoing query that has no answer yet.
 type awaited struct {
 	// query is without its TSIG record.
 	query   []byte

@@ -66,7 +66,7 @@ func (w *writer) begin() {
 	w.buf = append(w.buf[:0], w.head...)
 	clear(w.names)
 	w.last, w.count = w.last[:0], 0
-	// A question in mixed case is not pointed to: the copy's names are to be spelled like ours.
+	// A mixed-case question is not used for compression, so that the secondary gets names in our spelling.
 	if bytes.Equal(w.head[headerSize:len(w.head)-questionTail], w.origin) {
 		w.names[string(w.origin)] = headerSize
 	}

@@ -12,7 +12,7 @@ import (
 // Algorithm is the keyed hash of a key.
 type Algorithm uint8
 
-// The algorithms that are supported; the zero value is none.
+// The supported algorithms; the zero value is invalid.
 const (
 	SHA256 Algorithm = iota + 1
 	SHA384
@@ -29,7 +29,7 @@ func ParseAlgorithm(name string) (Algorithm, error) {
 	case "hmac-sha512":
 		return SHA512, nil
 	}
-	return 0, fmt.Errorf("tsig algorithm %q is none of hmac-sha256, hmac-sha384, hmac-sha512", name)
+	return 0, fmt.Errorf("tsig algorithm %q is not one of hmac-sha256, hmac-sha384, hmac-sha512", name)
 }
 
 // String returns the algorithm's name without final dot.
@@ -109,7 +109,7 @@ func (k Key) Algorithm() Algorithm { return k.algorithm }
 
 // Format implements [fmt.Formatter], so that no verb prints the secret.
 func (k Key) Format(f fmt.State, _ rune) {
-	// A formatter has nobody to tell of an error.
+	// A formatter cannot report an error.
 	_, _ = fmt.Fprintf(f, "%s:%s", k.algorithm, k.Name())
 }
 

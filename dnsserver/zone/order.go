@@ -64,7 +64,7 @@ func (c chunk) search(key []byte, equal bool) int {
 
 func less(a string, b []byte, equal bool) bool { return a < string(b) || equal && a == string(b) }
 
-// before returns the last key that is less than the given one; empty where there is none.
+// before returns the last key that is less than the given one; empty if there is none.
 func (o order) before(key []byte) string {
 	low, high := 0, len(o)
 	for low < high {
@@ -81,7 +81,7 @@ func (o order) before(key []byte) string {
 	return c.key(c.search(key, false) - 1)
 }
 
-// after returns the first key that is greater than the given one; empty where there is none.
+// after returns the first key that is greater than the given one; empty if there is none.
 func (o order) after(key []byte) string {
 	if len(o) == 0 {
 		return ""

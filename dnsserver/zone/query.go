@@ -247,7 +247,7 @@ func (q *Query) Compact() bool { return q.compact }
 func (q *Query) Size() int { return max(int(q.size), MinUDP) }
 
 // Cookie returns the value of the cookie option (RFC 7873): 8 octets of the client, then 0 or 8 to 32 of the server. It is
-// nil where there is none.
+// nil if there is none.
 func (q *Query) Cookie() []byte { return q.cookie }
 
 // NSID reports whether the query asks for the server's id (RFC 5001).

@@ -39,7 +39,7 @@ func (s *Set) Zones() []*Zone {
 	return s.zones
 }
 
-// Zone returns the zone that answers for the question of a query: the one with the longest origin. Nil where there is none.
+// Zone returns the zone that answers for the question of a query: the one with the longest origin. Nil if there is none.
 func (s *Set) Zone(q *Query) *Zone {
 	if q.class != classIN {
 		return nil

@@ -167,7 +167,7 @@ func (g *group) cut(r Rule, ports Ports, drops []Rule) {
 	}
 	if len(lost) > 0 {
 		slices.Sort(lost)
-		g.kept = append(g.kept, fmt.Sprintf("%s %s from %s, but for machines and servers of the cluster: rule %s drops some of it",
+		g.kept = append(g.kept, fmt.Sprintf("%s %s from %s, except machines and servers of the cluster: rule %s drops some of it",
 			r.Protocol, ports, strings.Join(slices.Compact(lost), ", "), c.rule))
 	}
 }

@@ -128,7 +128,7 @@ func TestCloud(t *testing.T) {
 		"range dropped":   {[]*provisionrv1.FirewallRule{rule("192.0.2.0/30"), drop("192.0.2.2")}, []string{"tcp 80 192.0.2.0/31", "tcp 80 192.0.2.3/32"}, ""},
 		"another host":    {[]*provisionrv1.FirewallRule{rule("10.88.0.77"), drop("pool:db")}, []string{"tcp 80 10.88.0.77/32"}, ""},
 		"pool of a range": {[]*provisionrv1.FirewallRule{rule("10.88.0.0/23"), drop("pool:db")}, []string{"tcp 80 10.88.1.0/24", "tcp 80 10.88.0.10/32", "tcp 80 10.88.0.11/32"},
-			"tcp 80 from 10.88.0.0/24, but for machines and servers of the cluster: rule no drops some of it"},
+			"tcp 80 from 10.88.0.0/24, except machines and servers of the cluster: rule no drops some of it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, err := Parse(&provisionrv1.Firewall{SshFrom: []string{"vpn"}, Rules: test.rules})

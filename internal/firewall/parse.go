@@ -89,7 +89,7 @@ func (s Source) String() string {
 	return s.Range.String()
 }
 
-// SplitSlot takes the name of a machine apart. Index is 0 for a name that is none.
+// SplitSlot splits a machine name. The index is 0 if the name is not valid.
 func SplitSlot(slot string) (pool string, index uint64) {
 	i := strings.LastIndexByte(slot, '-')
 	if i <= 0 || slot[i+1:] == "" || slot[i+1] < '1' || slot[i+1] > '9' {

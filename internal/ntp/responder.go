@@ -9,7 +9,7 @@ import (
 // DefaultStratum is that of a host which tells its own clock (as chrony's "local stratum 10").
 const DefaultStratum = 10
 
-// Responder tells the host's clock to whoever asks. The zero value is ready.
+// Responder answers queries with the host's time. The zero value is ready.
 type Responder struct {
 	// Offset is added to the clock. Only tests want another value than 0.
 	Offset time.Duration

@@ -34,7 +34,7 @@ type Authority struct {
 // Leaf is what a certificate is issued for.
 type Leaf struct {
 	ID ID
-	// Holder tells apart who has the same name one after the other: see [Holder]. Default: the name is enough.
+	// Holder distinguishes successive owners of the same name: see [Holder]. Default: the name is enough.
 	Holder string
 	// Key is the subject's public key, P-256.
 	Key crypto.PublicKey

@@ -30,5 +30,5 @@ func Parse(text, timezone string) (Schedule, error) {
 	return Schedule{times, zone}, nil
 }
 
-// Next returns the first time after another; zero where there is none.
+// Next returns the first time after another; zero if there is none.
 func (s Schedule) Next(after time.Time) time.Time { return s.times.Next(after.In(s.zone)) }

@@ -40,7 +40,7 @@ func checkGroups(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// number writes an optional number; empty where there is none.
+// number writes an optional number; empty if there is none.
 func number(n *uint32) string {
 	if n == nil {
 		return ""

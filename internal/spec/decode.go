@@ -157,7 +157,7 @@ func conflictingField(m protoreflect.Message, field protoreflect.FieldDescriptor
 	return ""
 }
 
-// key checks the key of a mapping and notes its place; false means that the value is to be left out.
+// key checks a mapping key and records its position. It returns false if the value must be skipped.
 func (d *decoder) key(key, value *yaml.Node, path string, seen map[string]position, full func(string) string) bool {
 	switch {
 	case key.ShortTag() == mergeTag:

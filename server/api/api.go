@@ -130,7 +130,7 @@ type Config struct {
 	Firewall func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Network) provider.Firewall
 	// Future is the state as it would be after the caller had applied the objects. An error says why they cannot be applied.
 	Future func(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObjects) (*state.Snapshot, error)
-	// Preview is what a machine is to be at a snapshot.
+	// Preview is the desired state of a machine at a snapshot.
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.
 	AgentProgram func(goarch string) []byte

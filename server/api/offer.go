@@ -43,7 +43,7 @@ type inquiry struct {
 	objects []*provisionrv1.Object
 	pool    *provisionrv1.Pool
 	change  *provisionrv1.Change
-	// grows says that machines are to be launched.
+	// grows is set if machines will be launched.
 	grows bool
 	// alone is the network that no pool asks about; completed is what the provider has made of the network.
 	alone, completed *provisionrv1.Network

@@ -42,7 +42,7 @@ func asChanged(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) ch
 	return out
 }
 
-// telling is what events tell of a pool's rollout.
+// telling summarizes the events of a pool's rollout.
 type telling struct {
 	paused, halted *timestamppb.Timestamp
 	// turns are how long the last ones took.

@@ -13,7 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Records is what the door reads of the state: a row, or nil where there is none.
+// Records is what the door reads of the state: a row, or nil if there is none.
 type Records interface {
 	Cluster() *provisionrv1.Cluster
 	User(name string) *provisionrv1.User

@@ -36,7 +36,7 @@ type SSHCertificate struct {
 }
 
 // EnsureSSHAuthority returns the command that has an authority for ssh sign, or nil where one does, or there is no cluster
-// yet: the one that is prepared or, where there is none, a new one. Of two that are proposed at a time the second is refused.
+// yet: the one that is prepared or, if there is none, a new one. Of two that are proposed at a time the second is refused.
 func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 	records := a.config.State()
 	if records.Cluster() == nil {

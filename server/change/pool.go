@@ -107,7 +107,7 @@ type Health struct {
 	Took time.Duration
 	// Why says what does not hold; empty means healthy.
 	Why string
-	// Last are the machines that are to be interrupted after all others.
+	// Last are the machines to interrupt after all others.
 	Last map[string]bool
 }
 

@@ -14,7 +14,7 @@ type leading struct {
 	node *Node
 
 	mu sync.Mutex
-	// changed is closed, and made anew, whenever the leader or the readiness of this member to lead changes.
+	// changed is closed and replaced whenever the leader or the readiness of this member to lead changes.
 	changed chan struct{}
 	// term is the context of this member's leadership; nil while it does not lead.
 	term   context.Context

@@ -138,7 +138,7 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 			} else if status, err = n.statusOf(ctx, name); err != nil {
 				status = &provisionrv1.MemberStatus{Health: Unreachable}
 			}
-			// What this member knows of the configuration counts, not what each believes of itself.
+			// This member's view of the configuration counts, not each member's view of itself.
 			status.Member, status.Leader, status.Voter = member, name == leader, n.suffrage(name) == raft.Voter
 			mu.Lock()
 			defer mu.Unlock()

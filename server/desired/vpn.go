@@ -53,7 +53,7 @@ func VpnNodes(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode {
 	return v.gather(vpn).seenBy(viewer{peer: peer, behindNAT: true})
 }
 
-// vpnMember says how a machine takes part in its pool's Vpn; nil where there is none.
+// vpnMember says how a machine takes part in its pool's Vpn; nil if there is none.
 func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.VpnMember {
 	p := pool.GetSpec().GetVpn()
 	vpn := v.s.Vpn(p.GetName())

@@ -13,7 +13,7 @@ import (
 // tracker finds the names that changed rows may have changed.
 type tracker struct {
 	*view
-	// slots and pools are to be looked at, each once; pools as they were first, which is nil for new ones.
+	// slots and pools need one update each. Pools map to their earlier value, or nil if they are new.
 	slots map[string]*provisionrv1.Slot
 	pools map[string]*provisionrv1.Pool
 	// names are by zone object and name, addrs those whose pointers may have changed.

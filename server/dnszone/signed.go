@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// SignedZone is a zone that is to be signed, whether it has a key yet or not.
+// SignedZone is a zone that requires signing, whether it has a key yet or not.
 type SignedZone struct {
 	// Origin has no final dot.
 	Origin string

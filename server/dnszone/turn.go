@@ -11,7 +11,7 @@ import (
 
 // turn is the next versions of all zones.
 type turn struct {
-	// versions are by origin; those that are to be signed are among the jobs.
+	// versions are by origin; those that need signing are among the jobs.
 	versions map[string]version
 	jobs     []job
 	// same says that there are none: what is published is right.
@@ -132,7 +132,7 @@ func (p *Publisher) build(s *state.Snapshot) (*turn, error) {
 		}
 		t.versions[c.Origin] = version{from: p.zones[c.Origin], zone: z}
 	}
-	// Only what is to be signed can fail.
+	// Only signing can fail.
 	unsigned := func(origin string) bool {
 		z := view.layout.zones[origin]
 		return z == nil || z.signing != zone.Presigned

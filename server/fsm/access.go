@@ -83,7 +83,7 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 	case user == nil:
 		return errs.New(errs.Invalid, "token %s is for user %s, who does not exist", name, clip(wanted.GetUser(), maxName))
 	case !validRole(wanted.GetRole()) || wanted.GetRole() > user.GetSpec().GetRole():
-		return errs.New(errs.Invalid, "token %s has a role that user %s has not", name, wanted.GetUser())
+		return errs.New(errs.Invalid, "token %s has a role that user %s does not have", name, wanted.GetUser())
 	case len(wanted.GetSecretSha256()) != 32:
 		return errs.New(errs.Invalid, "token %s has no hash of a secret", name)
 	case count(a.Tokens(), maxObjects) >= maxObjects:

@@ -106,7 +106,7 @@ func (a *applier) removeMember(name string) *errs.Error {
 		a.ReleaseName(state.MemberName(z.GetMetadata().GetName(), present))
 	}
 	a.names = true
-	a.event("MemberRemoved", fmt.Sprintf("server %s is no member any more", name), false, "", nil)
+	a.event("MemberRemoved", fmt.Sprintf("server %s is no longer a member", name), false, "", nil)
 	return nil
 }
 

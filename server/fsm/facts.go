@@ -28,7 +28,7 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	facts = cleanFacts(facts)
 	if key := facts.GetVpnPublicKey(); key != "" {
 		if owner := a.vpnKeyOwner(m, key); owner != "" {
-			a.event("FactsRefused", fmt.Sprintf("%s says that the vpn key of %s is its own", m.GetSpec().GetSlot(), owner), true, "", m)
+			a.event("FactsRefused", fmt.Sprintf("%s claims the vpn key of %s", m.GetSpec().GetSlot(), owner), true, "", m)
 			return
 		}
 	}

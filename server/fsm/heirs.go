@@ -13,7 +13,7 @@ import (
 )
 
 // handOver gives a slot to its heir: from one version to the next the name and its pointers are the heir's, whose own they
-// were not before, and the old holder is to be drained, unless it is on its way out already.
+// were not before, and the old holder is to be drained, unless it is already being removed.
 func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	slot := a.Slot(c.GetSlot())
 	if slot == nil {
@@ -60,7 +60,7 @@ func (a *applier) succeed(slot *provisionrv1.Slot, heir *provisionrv1.Machine, w
 		heir.Status.Reason, heir.Status.Deadline = "has taken over "+name, nil
 	}
 	a.Put(heir)
-	a.event("SlotHandedOver", fmt.Sprintf("%s is machine %s now, no more %s: %s", name, id, slot.GetHolder(), why), false, "", heir)
+	a.event("SlotHandedOver", fmt.Sprintf("%s is now machine %s instead of %s: %s", name, id, slot.GetHolder(), why), false, "", heir)
 }
 
 // recordNotice records or withdraws what a provider has announced.
@@ -110,7 +110,7 @@ func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
 	slot, phase := m.GetSpec().GetSlot(), m.GetStatus().GetPhase()
 	if phase != provisionrv1.Phase_PHASE_LAUNCHING && phase != provisionrv1.Phase_PHASE_BOOTING || m.GetStatus().GetKeyFingerprint() != "" {
 		return errs.New(errs.Conflict, "%s (%s) is %s: only a machine that has not joined yet can be adopted", slot, c.GetId(), state.PhaseName(phase)).
-			WithHint("to exchange the machine, delete it first: its slot then waits for another")
+			WithHint("to replace the machine, delete it first: its slot then waits for another")
 	}
 	addr, parseErr := netip.ParseAddr(c.GetAddress())
 	network := a.Network(m.GetSpec().GetNetwork())
@@ -126,6 +126,6 @@ func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
 		return nil
 	}
 	a.Put(m)
-	a.event("MachineAdopted", fmt.Sprintf("%s is to be the machine at %s", slot, m.GetStatus().GetAddress()), false, "", m)
+	a.event("MachineAdopted", fmt.Sprintf("%s will be the machine at %s", slot, m.GetStatus().GetAddress()), false, "", m)
 	return nil
 }

@@ -26,7 +26,7 @@ func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 	case phase == provisionrv1.Phase_PHASE_PENDING || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE:
 		return errs.New(errs.Denied, "%s (%s) is %s: it may not join", slot, c.GetId(), state.PhaseName(phase))
 	case c.GetAttempt() != s.GetAttempt():
-		return errs.New(errs.Denied, "the token of %s (%s) is of launch attempt %d, the present one is %d", slot, c.GetId(), c.GetAttempt(), s.GetAttempt())
+		return errs.New(errs.Denied, "the token of %s (%s) is of launch attempt %d, the current one is %d", slot, c.GetId(), c.GetAttempt(), s.GetAttempt())
 	}
 	key := clip(c.GetKeyFingerprint(), 128)
 	serial := clip(c.GetCertificateSerial(), 128)

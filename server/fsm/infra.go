@@ -21,7 +21,7 @@ func count[T any](rows iter.Seq[T], bound int) (n int) {
 }
 
 func full(kind string) *errs.Error {
-	return errs.New(errs.Exhausted, "there are %d %s: no more are kept", maxObjects, kind)
+	return errs.New(errs.Exhausted, "there are %d %s, which is the limit", maxObjects, kind)
 }
 
 func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
@@ -93,7 +93,7 @@ func (a *applier) claimRecords(present, zone *provisionrv1.Zone) *errs.Error {
 const maxDomain = 253 - 1 - maxName
 
 func checkDomain(domain string) *errs.Error {
-	bad := errs.New(errs.Invalid, "%q is not a domain", clip(domain, 256)).WithHint("a domain is names with dots between, as provisionr.internal")
+	bad := errs.New(errs.Invalid, "%q is not a domain", clip(domain, 256)).WithHint("a domain is a list of labels separated by dots, such as provisionr.internal")
 	labels := 0
 	for label := range splitDomain(domain) {
 		if labels++; !validName(label) {
@@ -165,7 +165,7 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 	if what := state.Moved(present, wanted); present != nil && what != "" {
 		if n := state.MachinesAt(&a.Tx.Snapshot, name); n > 0 {
 			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has %d machines, which would not be found any more", what, name, n).
-				WithHint("make another provider, and have the pools move to it")
+				WithHint("create another provider, and move the pools to it")
 		}
 	}
 	a.Put(&provisionrv1.Provider{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()})

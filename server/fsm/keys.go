@@ -29,7 +29,7 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 	}
 	present := a.Authority(wanted.GetId())
 	if present == nil && count(a.Authorities(), maxAuthorities) >= maxAuthorities {
-		return errs.New(errs.Exhausted, "there are %d authorities: no more are kept", maxAuthorities)
+		return errs.New(errs.Exhausted, "there are %d authorities, which is the limit", maxAuthorities)
 	}
 	if proto.Equal(present, wanted) {
 		return nil
@@ -82,11 +82,11 @@ func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 	}
 	if name := a.leavesBehind(wanted); name != "" {
 		return errs.New(errs.Conflict, "data key %d cannot decrypt secret %s", wanted.GetNewest(), name).
-			WithHint("the secret was changed while the data key was exchanged: try again")
+			WithHint("the secret was changed while the data key was rotated: try again")
 	}
 	if name := a.leavesZoneKeyBehind(wanted); name != "" {
 		return errs.New(errs.Conflict, "data key %d cannot decrypt zone key %s", wanted.GetNewest(), name).
-			WithHint("the zone key was made while the data key was exchanged: try again")
+			WithHint("the zone key was made while the data key was rotated: try again")
 	}
 	a.PutSealedKey(proto.CloneOf(wanted))
 	return nil
@@ -108,7 +108,7 @@ func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
 		}
 	}
 	if count(a.JoinTokens(), maxJoinTokens) >= maxJoinTokens {
-		return errs.New(errs.Exhausted, "there are %d join tokens: no more are kept", maxJoinTokens).WithHint("wait until some expire")
+		return errs.New(errs.Exhausted, "there are %d join tokens, which is the limit", maxJoinTokens).WithHint("wait until some expire")
 	}
 	a.Put(proto.CloneOf(wanted))
 	return nil

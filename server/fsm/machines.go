@@ -74,7 +74,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	message := fmt.Sprintf("%s is machine %s", m.GetSpec().GetSlot(), c.GetId())
 	if c.GetHeir() {
 		a.hold(slot, slot.GetHolder(), c.GetId())
-		message = fmt.Sprintf("machine %s is to take over %s from %s", c.GetId(), m.GetSpec().GetSlot(), slot.GetHolder())
+		message = fmt.Sprintf("machine %s will take over %s from %s", c.GetId(), m.GetSpec().GetSlot(), slot.GetHolder())
 	} else {
 		a.hold(slot, c.GetId(), "")
 	}
@@ -90,7 +90,7 @@ func (a *applier) hold(slot *provisionrv1.Slot, holder, heir string) {
 	a.names = true
 }
 
-// machine returns a copy of the machine to change, or why there is none.
+// machine returns a mutable copy of the machine.
 func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
 	m := a.Machine(id)
 	if m == nil {

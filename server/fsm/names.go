@@ -63,8 +63,8 @@ func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
 	domain := spec.GetDomain()
 	switch reverse := domain == "arpa" || strings.HasSuffix(domain, ".arpa"); {
 	case reverse && (present == nil || present.GetSpec().GetDomain() != domain):
-		return errs.New(errs.Invalid, "zone %s: the domain %s is for the names of addresses", name, domain).
-			WithHint("the reverse zones of all networks are there by themselves")
+		return errs.New(errs.Invalid, "zone %s: the domain %s is reserved for reverse DNS", name, domain).
+			WithHint("the reverse zones of all networks are created automatically")
 	case !slices.Contains([]string{"", "off", "presigned", "online"}, spec.GetDnssec()):
 		return errs.New(errs.Invalid, "zone %s: dnssec is off, presigned or online, not %q", name, clip(spec.GetDnssec(), maxName))
 	case spec.GetDnssec() == "online" && spec.GetTransfer() != nil:
@@ -94,7 +94,7 @@ func (a *applier) checkNesting(present, zone *provisionrv1.Zone) *errs.Error {
 		}
 		return errs.New(errs.Conflict, "zone %s: its domain %s is %s %s of zone %s, and a signed zone denies all names of others within it",
 			zone.GetMetadata().GetName(), domain, where, theirs, other.GetMetadata().GetName()).
-			WithHint("choose domains beside each other, or set dnssec of both zones to off")
+			WithHint("choose domains that are not nested, or set dnssec of both zones to off")
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func isSigned(z *provisionrv1.Zone) bool {
 // checkRecords checks the static records of one owner. The name registry detects conflicts with other owners.
 func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Error {
 	if len(records) > o.most {
-		return errs.New(errs.Invalid, "%s has %d records: the most is %d", o.text, len(records), o.most)
+		return errs.New(errs.Invalid, "%s has %d records: the limit is %d", o.text, len(records), o.most)
 	}
 	seen := make(map[string]bool, len(records))
 	for _, r := range records {
@@ -128,13 +128,13 @@ func (o recordOwner) checkRecord(r *provisionrv1.StaticRecord) *errs.Error {
 	}
 	switch {
 	case apex && !o.apex:
-		return refuse("what the domain itself has is for its zone to say")
+		return refuse("set records for the domain itself in its zone")
 	case !apex && (!validRecordName(name) || len(name)+1+len(o.domain) > maxFullName):
-		return refuse("this is not a name").WithHint("a name is labels of a-z, 0-9, dashes and underscores with dots between")
+		return refuse("this is not a name").WithHint("a name is labels of a-z, 0-9, dashes and underscores, separated by dots")
 	case strings.HasSuffix(name, ".role"):
-		return refuse("names below role are those of roles")
+		return refuse("names below role are reserved for roles")
 	case apex && len(r.GetAddresses()) > 0, apex && r.GetCname() != "":
-		return refuse("the domain itself has no addresses and is no alias")
+		return refuse("the domain itself cannot have addresses or be an alias")
 	}
 	others := len(r.GetAddresses()) + len(r.GetText()) + len(r.GetServices()) + len(r.GetCaa())
 	switch cname := r.GetCname(); {
@@ -165,7 +165,7 @@ func (o recordOwner) checkData(r *provisionrv1.StaticRecord, refuse func(string,
 	for _, s := range r.GetServices() {
 		if port := s.GetPort(); port == 0 || max(port, s.GetPriority(), s.GetWeight()) > 65535 || !o.target(s.GetTarget()) {
 			return refuse("%d %d %d %q is not a service", s.GetPriority(), s.GetWeight(), port, clip(s.GetTarget(), maxName)).
-				WithHint("give a port from 1 on, and a target that is a name")
+				WithHint("give a port of at least 1, and a DNS name as the target")
 		}
 	}
 	for _, caa := range r.GetCaa() {
@@ -187,14 +187,14 @@ func (a *applier) checkPoolNames(p *provisionrv1.Pool) *errs.Error {
 		return err
 	}
 	if n := len(p.GetSpec().GetEndpoints()); n > maxEndpoints {
-		return errs.New(errs.Invalid, "%s has %d endpoints: the most is %d", owner.text, n, maxEndpoints)
+		return errs.New(errs.Invalid, "%s has %d endpoints: the limit is %d", owner.text, n, maxEndpoints)
 	}
 	for _, e := range p.GetSpec().GetEndpoints() {
 		name := state.EndpointName(p.GetMetadata().GetName(), e)
 		switch protocol := e.GetProtocol(); {
 		case !validName(e.GetService()) || len(e.GetService()) > 15 || protocol != "" && protocol != "tcp" && protocol != "udp" ||
 			e.GetPort() == 0 || e.GetPort() > 65535:
-			return errs.New(errs.Invalid, "endpoint %s of %s is none", clip(e.GetService(), maxName), owner.text).
+			return errs.New(errs.Invalid, "endpoint %s of %s is not valid", clip(e.GetService(), maxName), owner.text).
 				WithHint("an endpoint is a service name of at most 15 characters (RFC 6335), tcp or udp, and a port")
 		case len(name)+1+len(owner.domain) > maxFullName:
 			return errs.New(errs.Invalid, "endpoint %s of %s: its name would be too long", e.GetService(), owner.text)

@@ -117,7 +117,7 @@ func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed s
 	name := present.GetMetadata().GetName()
 	for _, claim := range slices.Collect(a.Claims(name)) {
 		addr, err := netip.ParseAddr(claim.GetAddress())
-		// An IPv6 address beside an IPv4 one is none of the range's.
+		// The range does not apply to an additional IPv6 address.
 		if err == nil && (parsed.Usable(addr) || addr.Is6() && parsed.Prefix.Addr().Is4()) {
 			continue
 		}

@@ -41,7 +41,7 @@ func checkName(kind, name string) *errs.Error {
 // applyObjects writes all objects, then checks what they refer to: the order within one request does not matter.
 func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *errs.Error {
 	if len(objects) > maxApply {
-		return errs.New(errs.Exhausted, "%d objects in one request: the most is %d", len(objects), maxApply)
+		return errs.New(errs.Exhausted, "%d objects in one request: the limit is %d", len(objects), maxApply)
 	}
 	if a.FeatureLevel() >= state.LevelWholeRequest {
 		objects = a.sized(objects)

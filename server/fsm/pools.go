@@ -37,7 +37,7 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *errs.Error {
 	name, size := pool.GetMetadata().GetName(), pool.GetSpec().GetSize()
 	if size > MaxPoolSize {
-		return errs.New(errs.Invalid, "pool %s has size %d: the most is %d", name, size, MaxPoolSize)
+		return errs.New(errs.Invalid, "pool %s has size %d: the limit is %d", name, size, MaxPoolSize)
 	}
 	if len(slotName(name, max(1, size))) > maxName {
 		return errs.New(errs.Invalid, "the name %s is too long for a pool of %d machines", name, size).
@@ -52,7 +52,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		return err
 	}
 	if present == nil && count(a.Pools(), maxObjects) >= maxObjects {
-		return errs.New(errs.Exhausted, "there are %d pools: no more are kept", maxObjects)
+		return errs.New(errs.Exhausted, "there are %d pools, which is the limit", maxObjects)
 	}
 	if present != nil {
 		if err := a.keepsPlace(present, pool); err != nil {
@@ -148,7 +148,7 @@ func (a *applier) dropSlot(pool *provisionrv1.Pool, slot *provisionrv1.Slot) {
 	a.names = true
 }
 
-// claimName registers a name of the zone or says who has it.
+// claimName registers a name in the zone, or returns an error that names its owner.
 func (a *applier) claimName(n state.NameOwner) *errs.Error {
 	held := a.ClaimName(n)
 	if held == nil {

@@ -24,7 +24,7 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	case m.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
 	case c.GetBootId() == "" || c.GetBootId() != boot:
-		return errs.New(errs.Conflict, "machine %s has booted since the reboot was decided", slot).WithHint("look again whether it is still needed")
+		return errs.New(errs.Conflict, "machine %s has booted since the reboot was decided", slot).WithHint("check whether it is still needed")
 	case s.GetReboot() != nil:
 		return errs.New(errs.Conflict, "machine %s is being rebooted already", slot).WithHint("wait until it is back")
 	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
@@ -60,6 +60,6 @@ func (a *applier) endReboot(m *provisionrv1.Machine) {
 		a.event("RebootDone", fmt.Sprintf("%s has booted again", slot), false, "", m)
 	case !a.now.AsTime().Before(r.GetDeadline().AsTime()):
 		m.Status.Reboot, m.Status.LastReboot, a.names = nil, r, true
-		a.event("RebootOverdue", fmt.Sprintf("%s was to be rebooted and has not until %s", slot, r.GetDeadline().AsTime().Format("15:04:05Z")), true, "", m)
+		a.event("RebootOverdue", fmt.Sprintf("%s did not reboot by %s", slot, r.GetDeadline().AsTime().Format("15:04:05Z")), true, "", m)
 	}
 }

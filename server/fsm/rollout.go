@@ -108,7 +108,7 @@ func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
 	}
 }
 
-// rolling returns a copy of a pool with a rollout to change, sharing its specification, or why there is none.
+// rolling returns a copy of a pool with a mutable rollout. The specification is shared.
 func (a *applier) rolling(name string, generation uint64) (*provisionrv1.Pool, *errs.Error) {
 	present := a.Pool(name)
 	switch {
@@ -118,7 +118,7 @@ func (a *applier) rolling(name string, generation uint64) (*provisionrv1.Pool, *
 		return nil, errs.New(errs.Conflict, "pool %s is being deleted", name)
 	case generation != 0 && generation != present.GetMetadata().GetGeneration():
 		return nil, errs.New(errs.Conflict, "pool %s is at generation %d by now, not at %d", name, present.GetMetadata().GetGeneration(), generation).
-			WithHint("look again what it waits for: `provisionr rollout status %s`", name)
+			WithHint("see what it is waiting for now: `provisionr rollout status %s`", name)
 	}
 	m := proto.CloneOf(present.GetMetadata())
 	m.Version = a.version
@@ -153,7 +153,7 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 			return err
 		}
 		if m.GetSpec().GetPool() != name {
-			return errs.New(errs.Conflict, "machine %s is none of pool %s", m.GetSpec().GetSlot(), clip(name, maxName))
+			return errs.New(errs.Conflict, "machine %s is not in pool %s", m.GetSpec().GetSlot(), clip(name, maxName))
 		}
 		m.Status.Release = generation
 		a.Put(m)
@@ -312,7 +312,7 @@ func (a *applier) proveRevision(pool *provisionrv1.Pool) {
 
 func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
 	if c.Paused == nil {
-		return errs.New(errs.Invalid, "all pools together can only be paused, or go on").WithHint("name a pool")
+		return errs.New(errs.Invalid, "only pause and resume apply to all pools at once").WithHint("name a pool")
 	}
 	cluster := proto.CloneOf(a.Cluster())
 	if cluster.GetPaused() == c.GetPaused() {
@@ -336,7 +336,7 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	}
 	slot := m.GetSpec().GetSlot()
 	if m.GetMetadata().GetDeleted() != nil || rank(m.GetStatus().GetPhase()) > rank(provisionrv1.Phase_PHASE_FAILED) {
-		return errs.New(errs.Conflict, "machine %s is on its way out already", slot)
+		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	if m.GetStatus().GetReplace() == c.GetReason() {
 		return nil

@@ -32,14 +32,14 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	newest := a.SealedKey().GetNewest()
 	switch {
 	case len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxCiphertext:
-		return errs.New(errs.Invalid, "secret %s has %d bytes of ciphertext: 1 to %d are kept", name, len(wanted.GetCiphertext()), maxCiphertext)
+		return errs.New(errs.Invalid, "secret %s has %d bytes of ciphertext: it must have 1 to %d", name, len(wanted.GetCiphertext()), maxCiphertext)
 	case wanted.GetRevision() != last+1:
 		return errs.New(errs.Conflict, "secret %s is at revision %d", name, last).WithHint("it was changed meanwhile: set it again")
 	case wanted.GetKeyVersion() == 0 || newest != 0 && wanted.GetKeyVersion() != newest:
-		return errs.New(errs.Conflict, "secret %s is encrypted with data key %d, the present one is %d", name, wanted.GetKeyVersion(), newest).
-			WithHint("the data key was exchanged meanwhile: set the secret again")
+		return errs.New(errs.Conflict, "secret %s is encrypted with data key %d, the current one is %d", name, wanted.GetKeyVersion(), newest).
+			WithHint("the data key was rotated meanwhile: set the secret again")
 	case present == nil && count(a.Secrets(), maxSecrets) >= maxSecrets:
-		return errs.New(errs.Exhausted, "there are %d secrets: no more are kept", maxSecrets)
+		return errs.New(errs.Exhausted, "there are %d secrets, which is the limit", maxSecrets)
 	}
 	// Labels and annotations are no part of a value.
 	if present != nil {
@@ -86,7 +86,7 @@ func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secre
 		present := a.Secret(name)
 		switch {
 		case present == nil || present.GetRevision() != wanted.GetRevision():
-			return errs.New(errs.Conflict, "secret %s was changed while the data key was exchanged", name).WithHint("try again")
+			return errs.New(errs.Conflict, "secret %s was changed while the data key was rotated", name).WithHint("try again")
 		case wanted.GetKeyVersion() != key.GetNewest() || len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxCiphertext:
 			return errs.New(errs.Invalid, "secret %s is not encrypted with data key %d", name, key.GetNewest())
 		}

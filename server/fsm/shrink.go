@@ -30,9 +30,9 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	case present == nil || present.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted, with %s", name, slot)
 	case !state.Stays(present, number):
-		return errs.New(errs.Conflict, "machine %s is on its way out already", slot)
+		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	case a.Slot(slot).GetHolder() != c.GetId():
-		return errs.New(errs.Conflict, "%s is another machine by now", slot).WithHint("look again which one is to go")
+		return errs.New(errs.Conflict, "%s is another machine by now", slot).WithHint("check again which one should be removed")
 	case state.Members(present) < size:
 		return errs.New(errs.Conflict, "pool %s is on its way from %d machines to %d", name, state.Members(present), size).
 			WithHint("try again when it is there, or scale it back first")

@@ -106,7 +106,7 @@ func (a *applier) keepsVpnAddresses(present *provisionrv1.Vpn, prefix netip.Pref
 	name := present.GetMetadata().GetName()
 	if used := a.vpnAddresses(name); len(used) > 0 {
 		return errs.New(errs.Conflict, "vpn %s: its range %s cannot become %s while %d of its addresses are in use", name, was, prefix, len(used)).
-			WithHint("make another vpn, or a larger range that has the present one within")
+			WithHint("make another vpn, or a larger range that contains the current one")
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (r *vpnRoom) take() (string, *errs.Error) {
 	}
 	if !r.prefix.Contains(r.next) || !r.prefix.Contains(r.next.Next()) {
 		return "", errs.New(errs.Exhausted, "vpn %s (%s) has no free address", r.vpn, r.prefix).
-			WithHint("apply a larger range that has the present one within, or delete peers")
+			WithHint("apply a larger range that contains the current one, or delete peers")
 	}
 	r.used[r.next] = true
 	return r.next.String(), nil
@@ -217,7 +217,7 @@ func (a *applier) peerIsApart(name string, spec *provisionrv1.VpnPeerSpec) *errs
 			continue
 		}
 		if p.GetSpec().GetPublicKey() == spec.GetPublicKey() {
-			return errs.New(errs.Conflict, "vpn peer %s has the public key of peer %s", name, other).WithHint("make a key of its own for each device")
+			return errs.New(errs.Conflict, "vpn peer %s has the public key of peer %s", name, other).WithHint("generate a separate key for each device")
 		}
 		for _, route := range spec.GetRoutes() {
 			if slices.Contains(p.GetSpec().GetRoutes(), route) {
@@ -350,7 +350,7 @@ func (a *applier) enterAll(pool *provisionrv1.Pool, which func(*provisionrv1.Mac
 		}
 	}
 	if given > 0 {
-		a.event("VpnAddressAssigned", fmt.Sprintf("%d machines of pool %s have got addresses in vpn %s", given, name, vpn.GetMetadata().GetName()), false, name, nil)
+		a.event("VpnAddressAssigned", fmt.Sprintf("%d machines of pool %s were given addresses in vpn %s", given, name, vpn.GetMetadata().GetName()), false, name, nil)
 	}
 	if missing > 0 {
 		a.event("VpnAddressMissing", fmt.Sprintf("%d machines of pool %s get no address: %s", missing, name, why), true, name, nil)

@@ -57,10 +57,10 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	newest := a.SealedKey().GetNewest()
 	switch {
 	case len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxKeyCiphertext:
-		return errs.New(errs.Invalid, "zone key %s has %d bytes of ciphertext: 1 to %d are kept", name, len(wanted.GetCiphertext()), maxKeyCiphertext)
+		return errs.New(errs.Invalid, "zone key %s has %d bytes of ciphertext: it must have 1 to %d", name, len(wanted.GetCiphertext()), maxKeyCiphertext)
 	case wanted.GetKeyVersion() == 0 || newest != 0 && wanted.GetKeyVersion() != newest:
-		return errs.New(errs.Conflict, "zone key %s is encrypted with data key %d, the present one is %d", name, wanted.GetKeyVersion(), newest).
-			WithHint("the data key was exchanged meanwhile: try again")
+		return errs.New(errs.Conflict, "zone key %s is encrypted with data key %d, the current one is %d", name, wanted.GetKeyVersion(), newest).
+			WithHint("the data key was rotated meanwhile: try again")
 	case wanted.GetState() == state.KeyActive && active != nil:
 		return errs.New(errs.Conflict, "zone %s has the active key %d already", origin, active.GetTag()).WithHint("publish the new key first")
 	case wanted.GetState() == state.KeyPublished && active == nil:
@@ -71,9 +71,9 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	case wanted.GetState() != state.KeyActive && wanted.GetState() != state.KeyPublished:
 		return errs.New(errs.Invalid, "a new zone key is published or active, not %q", clip(wanted.GetState(), maxName))
 	case count(a.ZoneKeysOf(origin), maxKeysOf) >= maxKeysOf:
-		return errs.New(errs.Exhausted, "zone %s has %d keys: no more are kept", origin, maxKeysOf).WithHint("wait until retired ones are removed")
+		return errs.New(errs.Exhausted, "zone %s has %d keys, which is the limit", origin, maxKeysOf).WithHint("wait until retired ones are removed")
 	case count(a.ZoneKeys(), maxZoneKeys) >= maxZoneKeys:
-		return errs.New(errs.Exhausted, "there are %d zone keys: no more are kept", maxZoneKeys)
+		return errs.New(errs.Exhausted, "there are %d zone keys, which is the limit", maxZoneKeys)
 	}
 	key := &provisionrv1.ZoneKey{
 		Metadata: &provisionrv1.Metadata{Name: name, Generation: 1, Created: a.now},
@@ -157,7 +157,7 @@ func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provision
 		present := a.ZoneKey(name)
 		switch {
 		case present == nil || !bytes.Equal(present.GetPublicKey(), wanted.GetPublicKey()):
-			return errs.New(errs.Conflict, "zone key %s was removed while the data key was exchanged", name).WithHint("try again")
+			return errs.New(errs.Conflict, "zone key %s was removed while the data key was rotated", name).WithHint("try again")
 		case wanted.GetKeyVersion() != key.GetNewest() || len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxKeyCiphertext:
 			return errs.New(errs.Invalid, "zone key %s is not encrypted with data key %d", name, key.GetNewest())
 		}

@@ -153,7 +153,7 @@ type Instance struct {
 	Notice *provisionrv1.Notice
 }
 
-// Capabilities are what the control plane must know of a provider.
+// Capabilities describe a provider to the control plane.
 type Capabilities struct {
 	// SettleWindow is how long after a launch attempt's deadline an instance may still appear.
 	SettleWindow time.Duration

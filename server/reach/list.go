@@ -172,7 +172,7 @@ func (t *target) differ(all []source) bool {
 	return false
 }
 
-// holder is a packet of whoever has an address.
+// holder is a packet from the owner of an address.
 func (t *target) holder(a netip.Addr) firewall.Packet {
 	for _, p := range t.world.Peers() {
 		for _, h := range t.world.Machines(p.Name) {

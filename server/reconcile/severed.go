@@ -29,7 +29,7 @@ func (p *planner) severed(name string) string {
 		return ""
 	}
 	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
-		return fmt.Sprintf("only server %s could reach it, which is no member any more", owner)
+		return fmt.Sprintf("only server %s could reach it, which is no longer a member", owner)
 	}
 	if why := p.Unauthorized[name]; why != "" {
 		return why
@@ -73,7 +73,7 @@ func (p *planner) postponed(m *provisionrv1.Machine) {
 	name := m.GetSpec().GetProvider()
 	why := p.severed(name)
 	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
-		why = fmt.Sprintf("provider %s runs on server %s, which is no member any more: apply it with another owner, or have the pool use another provider", name, owner)
+		why = fmt.Sprintf("provider %s runs on server %s, which is no longer a member: apply it with another owner, or have the pool use another provider", name, owner)
 	}
 	if why != "" {
 		p.stay(m, why)

@@ -26,7 +26,7 @@ func abandoned(phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *sc
 
 // TestSeveredProvider: a machine whose provider cannot be reached for good says so, once, and what a person can do.
 func TestSeveredProvider(t *testing.T) {
-	const told = "; waiting: provider local cannot be reached: only server s3 could reach it, which is no member any more; " +
+	const told = "; waiting: provider local cannot be reached: only server s3 could reach it, which is no longer a member; " +
 		"if it is gone for good, `provisionr provider lost local` gives its machines up"
 	why := func(reason string) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Reason = reason }
@@ -41,7 +41,7 @@ func TestSeveredProvider(t *testing.T) {
 		"silent, told":   {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent" + told, nil},
 		"on its way out": {provisionrv1.Phase_PHASE_TERMINATING, "the pool was deleted", []string{"move m-web-1 to terminating: the pool was deleted" + told}},
 		"not launched": {provisionrv1.Phase_PHASE_PENDING, "recorded", []string{
-			"move m-web-1 to pending: waiting: provider local runs on server s3, which is no member any more: apply it with another owner, or have the pool use another provider",
+			"move m-web-1 to pending: waiting: provider local runs on server s3, which is no longer a member: apply it with another owner, or have the pool use another provider",
 		}},
 	} {
 		if got := abandoned(tt.phase, why(tt.reason)).plan(t, now); !slices.Equal(got, tt.want) {

@@ -42,7 +42,7 @@ type term struct {
 	observed time.Time
 	// demands are those of the last plan, by provider.
 	demands map[string]demand
-	// pendingEvents are to be recorded with the next plan.
+	// pendingEvents are recorded with the next plan.
 	pendingEvents []*provisionrv1.Event
 }
 

@@ -19,7 +19,7 @@ const (
 	maxMessage = 4 << 20
 )
 
-// outbox is what is to be sent to one agent. It never blocks who adds; what exceeds its bounds fails the session.
+// outbox holds the pending messages for one agent. Adding never blocks; an overflow fails the session.
 type outbox struct {
 	mu sync.Mutex
 	// wake has room for one: the sender looks at everything when it wakes.

@@ -21,7 +21,7 @@ type pace struct {
 	burst int
 
 	mu sync.Mutex
-	// until is when a machine will have made up for all that it did; who has, is left out now and then.
+	// until is when each machine's allowance will be full again. Entries in the past are pruned periodically.
 	until map[string]time.Time
 	prune int
 }

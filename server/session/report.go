@@ -43,7 +43,7 @@ type reports struct {
 	wake    chan struct{}
 }
 
-// report is what is to be committed of one machine.
+// report holds one machine's uncommitted updates.
 type report struct {
 	session  *session
 	sequence uint64
@@ -277,7 +277,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(),
 	}
 	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
-		// Half a key is none.
+		// A truncated key is useless.
 		if len(key) <= maxKey {
 			facts.SshHostKeys = append(facts.SshHostKeys, text.Head(key, maxKey))
 		}

@@ -60,7 +60,7 @@ func (s *Snapshot) Full() *errs.Error {
 	if s.MachineCount() < MaxMachines {
 		return nil
 	}
-	return errs.New(errs.Exhausted, "there are %d machine records: no more are kept", MaxMachines).
+	return errs.New(errs.Exhausted, "there are %d machine records, which is the limit", MaxMachines).
 		WithHint("wait until machines that are gone are forgotten, which takes an hour")
 }
 
@@ -82,7 +82,7 @@ const maxHoles = 1 << 20
 
 // FreeAddress returns the address of a managed network that its next machine gets: the lowest that was never used, else the
 // one that has been free for longest, so that an address rests as long as possible between two machines. It has kind
-// Exhausted where there is none.
+// Exhausted if there is none.
 func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs.Error) {
 	name := network.GetMetadata().GetName()
 	r, err := RangeOf(network)

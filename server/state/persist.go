@@ -33,7 +33,7 @@ func (s *Snapshot) Save(w io.Writer) error {
 			return fmt.Errorf("cannot encode a snapshot record: %w", err)
 		}
 		if len(body) > maxRecord {
-			return fmt.Errorf("cannot save a record of %d bytes: the most is %d", len(body), maxRecord)
+			return fmt.Errorf("cannot save a record of %d bytes: the limit is %d", len(body), maxRecord)
 		}
 		frame = appendFrame(frame[:0], body)
 		if _, err := buffered.Write(frame); err != nil {

@@ -240,7 +240,7 @@ func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
 	return from[*provisionrv1.Event](s, TableEvents, idIndex, versionKey(start))
 }
 
-// NameOwner returns who has a name in a zone (by the zone's object name), or nil.
+// NameOwner returns the owner of a name in a zone (by the zone's object name), or nil.
 func (s *Snapshot) NameOwner(zone, name string) *NameOwner {
 	if claimed := s.claimedName(zone, name); claimed != nil {
 		return claimed
@@ -251,7 +251,7 @@ func (s *Snapshot) NameOwner(zone, name string) *NameOwner {
 	return nil
 }
 
-// claimedName returns who has a name in a zone, unless that is a static record of the zone.
+// claimedName returns the owner of a name in a zone, unless that is a static record of the zone.
 func (s *Snapshot) claimedName(zone, name string) *NameOwner {
 	return get[*NameOwner](s, tableNames, key(zone, name))
 }

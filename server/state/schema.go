@@ -72,7 +72,7 @@ var memTables = map[Table]string{
 	tableNames: "names", tableApplied: "applied",
 }
 
-// NameOwner says who has a name within a zone.
+// NameOwner identifies the owner of a name within a zone.
 type NameOwner struct {
 	Zone, Name string
 	// Kind is pool (its own name or an alias), slot, zone (a static record) or server (a member as name server).

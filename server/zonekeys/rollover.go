@@ -80,7 +80,7 @@ func (k *Keeper) List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyI
 	return out
 }
 
-// ttls are those of the zones that are to be signed, by origin.
+// ttls are those of the signed zones, by origin.
 func ttls(s *state.Snapshot) map[string]time.Duration {
 	out := map[string]time.Duration{}
 	for _, z := range dnszone.Signed(s) {

@@ -56,7 +56,7 @@ func (k *Keeper) Signer(s *state.Snapshot, origin string) (dnszone.Signer, error
 	return made, nil
 }
 
-// progress tells of the signing of large zones, a quarter at a time.
+// progress logs each quarter of the signing of a large zone.
 func (k *Keeper) progress(origin string) func(done, total int) {
 	var told atomic.Int64
 	return func(done, total int) {

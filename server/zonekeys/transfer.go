@@ -83,14 +83,14 @@ func (k *Keeper) policyOf(z *provisionrv1.Zone, secrets []*provisionrv1.Secret) 
 	for _, t := range z.GetSpec().GetTransfer().GetSecondaries() {
 		address, err := secondaryAddress(t.GetAddress())
 		if err != nil {
-			log.Warn("secondary is not told of changes", "address", t.GetAddress(), "err", err)
+			log.Warn("secondary is not notified of changes", "address", t.GetAddress(), "err", err)
 			continue
 		}
 		key := p.Keys[0]
 		if t.GetKey() != "" {
 			named, ok := byName[t.GetKey()]
 			if !ok {
-				log.Warn("secondary is not told of changes: its key is not there", "address", t.GetAddress(), "key", t.GetKey())
+				log.Warn("secondary is not notified of changes: its key is missing", "address", t.GetAddress(), "key", t.GetKey())
 				continue
 			}
 			key = named

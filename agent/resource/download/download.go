@@ -220,7 +220,7 @@ func (d *download) Apply(ctx context.Context) error {
 	return d.writeNote(dir, base)
 }
 
-// reuse mends a file whose content is right, without fetching it again.
+// reuse repairs a file whose content is right, without fetching it again.
 func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error) {
 	info, err := dir.Lstat(base)
 	if err != nil || !info.Mode().IsRegular() || d.want.Extract {

@@ -44,8 +44,8 @@ func mode(f *agentv1.File) fs.FileMode {
 	return conffile.Mode(f.Mode)
 }
 
-// before returns the names of what comes first: file systems and directories on the way to f, and what is to go from a
-// directory that is to go.
+// before returns the resources that precede f: the file systems and directories on its path and, for a directory marked absent,
+// its absent entries.
 func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 	var names []string
 	for _, fs := range pool.GetFilesystems() {
@@ -175,10 +175,10 @@ func (f *file) Apply(ctx context.Context) error {
 	return conffile.Apply(f.host, &f.want)
 }
 
-// maxRemoved bounds what is kept of a file that the manifest wants away: who has a large one removed wants the room that it takes.
+// maxRemoved bounds the saved copy of a file marked absent. Removing a larger file is usually meant to free its space.
 const maxRemoved = 1 << 20
 
-// keepSmall keeps a file that is to go, so that it can come back. In a directory that we made nothing was before us.
+// keepSmall saves a file before its removal, so that it can be restored. Directories that the agent created hold no originals.
 func (f *file) keepSmall() error {
 	st, err := conffile.Stat(f.host, f.want.Path)
 	if err != nil || st.Mode&syscall.S_IFMT == syscall.S_IFDIR || st.Size > maxRemoved {

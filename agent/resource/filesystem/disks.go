@@ -77,7 +77,7 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 		if own[name] || number(root, name, "size") == 0 || number(root, name, "ro") == 1 || number(root, name, "removable") == 1 {
 			continue
 		}
-		// What an instance type brings is none of hardware.disks, and empty after each stop.
+		// Instance storage is not part of hardware.disks, and is empty after each stop.
 		if attribute(root, name, "device/model") == ephemeralModel {
 			continue
 		}

@@ -21,7 +21,7 @@ func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 		}
 	}
 	if p.mounted {
-		return f.pool.Under(ctx, "mount "+f.want.Path+" anew", "its options change")
+		return f.pool.Under(ctx, "mount "+f.want.Path+" again", "its options change")
 	}
 	if covers, err := f.covers(); err != nil || !covers {
 		return "", err

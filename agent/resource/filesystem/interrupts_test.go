@@ -37,7 +37,7 @@ func TestWhatAMountInterrupts(t *testing.T) {
 	}
 	m.mounted("vdb")
 	want.Options = []string{"noatime"}
-	if got := interrupts(t, m.resource(want)); !strings.HasPrefix(got, "mount /data anew under ") {
+	if got := interrupts(t, m.resource(want)); !strings.HasPrefix(got, "mount /data again under ") {
 		t.Errorf("other options: %q", got)
 	}
 }

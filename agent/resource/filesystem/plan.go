@@ -45,13 +45,13 @@ func labelFor(want *agentv1.Filesystem) string {
 	return label(want)
 }
 
-// plan is what is there and what is to be done.
+// plan holds the current state and the required steps.
 type plan struct {
 	// missing says that there is no such disk.
 	missing string
 	// device is the kernel's name of the disk, or of its partition; identity is the disk's.
 	device, identity string
-	// make says that the file system is to be made; partition that a partition table comes first.
+	// make requests a new file system; partition requests a partition table first.
 	make, partition bool
 	uuid            string
 	mounted         bool

@@ -123,7 +123,7 @@ func (r *table) want() (*conffile.File, error) {
 	return &conffile.File{Path: hostsPath, Content: render(string(now), r.address, r.fqdn, r.name), Keep: true}, nil
 }
 
-// render returns /etc/hosts as wanted, with the lines of the present one that are to be kept.
+// render returns the desired /etc/hosts, including the existing lines that must be kept.
 func render(now, address, fqdn, name string) []byte {
 	var b strings.Builder
 	b.WriteString("# Managed by provisionr-agent.\n127.0.0.1 localhost\n" + address + " " + fqdn + " " + name + "\n\n" +

@@ -180,7 +180,7 @@ func (a *apparmor) running() (bool, error) {
 // Check implements converge.Resource. Once the boot loader is configured, there is no difference; RebootRequired reports the rest.
 func (a *apparmor) Check(context.Context) (converge.Diff, error) {
 	running, err := a.running()
-	// A file of ours that says otherwise counts at the next boot.
+	// A managed file with the opposite setting takes effect at the next boot.
 	told := conffile.Exists(a.host, apparmorGrub)
 	if err != nil || running == a.enabled && !told || a.left && !told {
 		return converge.Diff{}, err

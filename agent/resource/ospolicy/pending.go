@@ -103,7 +103,7 @@ func (p *pending) due() (bool, error) {
 	return news.After(asked), err
 }
 
-// written is when a file was; zero where there is none.
+// written returns a file's modification time, or zero if it does not exist.
 func (p *pending) written(name string) time.Time {
 	st, err := p.host.StatPlain(name)
 	if err != nil {

@@ -39,11 +39,11 @@ type target struct {
 	version string
 	// repository that it must come from; empty means any.
 	repository string
-	// have is the version that is installed, and is to be replaced; empty for a package that is new.
+	// have is the installed version that will be replaced; empty for a new package.
 	have string
 }
 
-// change is what is to be done.
+// change lists the required package operations.
 type change struct {
 	// lines say it to people.
 	lines   []string
@@ -51,9 +51,9 @@ type change struct {
 	remove  []string
 	// keep are packages that are as they shall be: no other may take their place.
 	keep []target
-	// hold and release are holds to make and to take away; blocked are held packages that are to be changed all the same.
+	// hold and release are holds to add and remove; blocked are held packages that must change anyway.
 	hold, release, blocked []string
-	// from are packages whose repository is to be noted, with what they must come from.
+	// from are the packages whose required repository must be recorded.
 	from map[string]string
 	// repair says that a transaction was interrupted.
 	repair bool
@@ -123,7 +123,7 @@ func (p *packages) diffPresent(c *change, in *installed, notes *noted, w *agentv
 	}
 }
 
-// block notes that a held package is to be changed.
+// block records that a held package must change.
 func (c *change) block(in *installed, name string) {
 	if in.held[name] {
 		c.blocked = append(c.blocked, name)

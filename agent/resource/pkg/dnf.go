@@ -94,7 +94,7 @@ func (d *dnf) others(context.Context, *change) ([]string, error) { return nil, n
 
 // transact installs, then removes: dnf 5 has no command for both, and what cannot be installed must not cost what is there. Only
 // where both cannot be together does removal come first; what was removed then comes back if the other cannot be installed.
-// Held packages that are to be changed are not excluded in a configuration of this transaction alone: the holds stay in place.
+// Held packages that must change are allowed by a configuration for this transaction only, so the holds stay in place.
 func (d *dnf) transact(ctx context.Context, c *change) error {
 	conf := dnfConf
 	if len(c.blocked) > 0 {

@@ -167,7 +167,7 @@ func (a *apt) configure(ctx context.Context) error {
 	return err
 }
 
-// unfinished returns packages that only a new installation mends.
+// unfinished returns packages that must be reinstalled.
 func (a *apt) unfinished() ([]string, error) {
 	in, err := a.status.read()
 	if err != nil {
@@ -217,7 +217,7 @@ func (a *apt) reinstall(ctx context.Context, names []string) error {
 	return a.run(ctx, "install damaged packages again", c)
 }
 
-// heldVersions returns the names as apt-get is to be asked for them: those of held packages with their versions.
+// heldVersions returns the package arguments for apt-get, with versions for held packages.
 func (a *apt) heldVersions(names []string) ([]string, error) {
 	exact := slices.Clone(names)
 	err := scanFile(a.host, statusPath, func(name string, s stanza) {

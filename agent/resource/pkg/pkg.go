@@ -187,7 +187,7 @@ func (p *packages) protect(ctx context.Context, c *change, cause error) error {
 	return p.manager.transact(ctx, alone)
 }
 
-// carryOut changes what is to be changed.
+// carryOut applies the planned change.
 func (p *packages) carryOut(ctx context.Context, c *change) error {
 	if len(c.install)+len(c.remove) > 0 {
 		if err := p.manager.transact(ctx, c); err != nil {

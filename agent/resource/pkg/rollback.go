@@ -19,7 +19,7 @@ const (
 	dpkgDir     = "/var/lib/dpkg"
 	triggersDir = dpkgDir + "/triggers"
 	choicesDir  = dpkgDir + "/alternatives"
-	// pendingPath lists triggers that are to be run: it may well have become empty.
+	// pendingPath lists pending triggers. It may be empty.
 	pendingPath = triggersDir + "/Unincorp"
 	// maxCopied bounds the status file of which the journal keeps a copy.
 	maxCopied = 8 << 20

@@ -95,7 +95,7 @@ func (d *dnf) queryRPM(ctx context.Context) ([]byte, error) {
 	return content, conffile.Remove(d.host, raw)
 }
 
-// key identifies a state of the database; it is empty where there is none.
+// key identifies a state of the database; it is empty if there is none.
 func (d *dnf) key() (string, error) {
 	var b strings.Builder
 	for _, name := range rpmDirs {

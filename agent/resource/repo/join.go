@@ -9,7 +9,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// part is what is to be read of one suite of an archive.
+// part is the selection to read from one suite of an archive.
 type part struct {
 	uri, suite string
 	components []string

@@ -38,7 +38,7 @@ type mirrors struct {
 	by map[string]string
 }
 
-// edit is a file that is to be changed.
+// edit is a pending change to a file.
 type edit struct {
 	path, before, after string
 }

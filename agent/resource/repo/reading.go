@@ -52,7 +52,7 @@ func (r *sources) readings() ([]reading, error) {
 	return all, nil
 }
 
-// parseSources reads both forms of sources. What is none is apt's to complain of.
+// parseSources reads both formats of sources. Invalid entries are left for apt to report.
 func parseSources(path, text string) []reading {
 	var all []reading
 	if strings.HasSuffix(path, ".sources") {

@@ -80,7 +80,7 @@ type sources struct {
 	set    *conffile.Set
 }
 
-// wanted is a repository as it is to be.
+// wanted is the desired state of a repository.
 type wanted struct {
 	repo *agentv1.Repository
 	// key and source are its files; shared are keys of other repositories that it needs as well.

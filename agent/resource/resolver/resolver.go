@@ -66,7 +66,7 @@ func (r *resolver) Triggers() []converge.Trigger {
 // Units implements converge.UnitReader.
 func (r *resolver) Units() []string { return []string{unit} }
 
-// plan is what is to be done on a machine with these facts.
+// plan holds the steps required on a machine with these facts.
 type plan struct {
 	// record is the file of upstreams; nil where none are known.
 	record *conffile.File

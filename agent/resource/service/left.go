@@ -18,7 +18,7 @@ import (
 const (
 	// ownPrefix begins the names of units that other parts of the agent bring. No service of a manifest has such a name.
 	ownPrefix = "provisionr-"
-	// othersHead begins units of ours that are no services of a manifest: mounts and swap files.
+	// othersHead begins the agent's units that are not manifest services: mounts and swap files.
 	othersHead = header + "[Unit]\nDescription="
 	othersTail = " of provisionr\n"
 )

@@ -106,7 +106,7 @@ func (c *certificates) load() (*issued, error) {
 	return in, nil
 }
 
-// due says why certificates are to be asked for, or "".
+// due returns the reason to request certificates, or "".
 func (c *certificates) due(in *issued, keys []hostKey) string {
 	switch {
 	case !c.enabled, len(keys) == 0, c.certifier == nil, len(c.authorities) == 0:

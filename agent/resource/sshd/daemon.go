@@ -9,7 +9,7 @@ import (
 
 // daemon says how sshd runs on a machine.
 type daemon struct {
-	// service is ssh.service or sshd.service; empty where there is none.
+	// service is ssh.service or sshd.service; empty if there is none.
 	service string
 	// socket starts the service, or one for each connection, when somebody connects. It is empty where none is active.
 	socket string

@@ -160,7 +160,7 @@ func (r *parameters) Apply(context.Context) error {
 	if err := writeBefore(r.host, noted); err != nil {
 		return errors.Join(failed, err)
 	}
-	// The file is what says that something is to be done: it goes, or changes, after what left was restored.
+	// The file is the record of pending work, so it changes only after the removed settings were restored.
 	if err := conffile.Apply(r.host, &r.file); err != nil {
 		return errors.Join(failed, err)
 	}

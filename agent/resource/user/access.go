@@ -64,7 +64,7 @@ func wholeKeys(u accounts.User, keys []string) *conffile.File {
 	}
 }
 
-// merged is authorized_keys(5) as it is, with the listed keys, and without those of ours that are not listed any more.
+// merged is the current authorized_keys(5) plus the listed keys, minus managed keys that are no longer listed.
 func merged(h *host.Host, u accounts.User, listed, ours []string) (*conffile.File, error) {
 	now, err := conffile.Read(h, keysPath(u), maxKeys)
 	switch {

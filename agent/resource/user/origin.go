@@ -22,7 +22,7 @@ const (
 	firstPerson = 1000
 )
 
-// origin is what we know of where an account and its keys are from.
+// origin records where an account and its keys came from.
 type origin struct {
 	// UID distinguishes the account from a later one with the same name.
 	UID int `json:"uid"`
@@ -102,7 +102,7 @@ func (o *origins) forget(name string) error {
 // Name implements converge.Resource.
 func (o *origins) Name() string { return "user/left" }
 
-// left returns accounts that are no longer listed, with their keys as they are to be.
+// left returns accounts that are no longer listed, with the keys they should keep.
 func (o *origins) left(noted map[string]origin) (map[string]*conffile.File, error) {
 	db, err := o.accounts.Load()
 	if err != nil {

@@ -58,7 +58,7 @@ type peerChange struct {
 	allowed []netip.Prefix
 }
 
-// readDevice returns the WireGuard side of an interface, from whoever carries it.
+// readDevice returns the WireGuard settings of an interface, from the kernel or the user-space process.
 func readDevice(link rtnl.Link) (*device, error) {
 	read := readKernel
 	if link.Kind == userspaceKind {

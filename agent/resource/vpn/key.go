@@ -29,7 +29,7 @@ func PublicKey(h *host.Host) (string, error) {
 	return base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
 }
 
-// readKey returns the private key; nil where there is none.
+// readKey returns the private key; nil if there is none.
 func readKey(h *host.Host) (*ecdh.PrivateKey, error) {
 	text, err := conffile.Read(h, keyPath, maxKey)
 	if errors.Is(err, fs.ErrNotExist) {

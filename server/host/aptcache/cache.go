@@ -87,7 +87,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	scheme, ok := c.config.Upstream(r.URL.Host)
 	if !ok {
-		http.Error(w, fmt.Sprintf("this proxy may not ask %s: it is no host of the repositories", r.URL.Host), http.StatusForbidden)
+		http.Error(w, fmt.Sprintf("this proxy may not ask %s: no configured repository is on that host", r.URL.Host), http.StatusForbidden)
 		return
 	}
 	target := *r.URL

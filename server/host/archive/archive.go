@@ -89,7 +89,7 @@ func (a *Archive) Builder(dir string, recipe rootfs.Recipe) *rootfs.Builder {
 	return &rootfs.Builder{Dir: dir, Recipe: recipe, Sources: sources, Progress: a.Progress}
 }
 
-// Progress tells of a build.
+// Progress reports the progress of a build.
 func (a *Archive) Progress(line string) {
 	if a.config.Progress != nil {
 		a.config.Progress(line)

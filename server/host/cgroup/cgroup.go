@@ -131,7 +131,7 @@ func (g Group) populated() (bool, error) {
 	return strings.Contains(string(events), "populated 1"), err
 }
 
-// kill uses cgroup.kill (Linux 5.14) or, where there is none, kills what the directories list: the caller repeats it.
+// kill uses cgroup.kill (Linux 5.14) or, if there is none, kills what the directories list: the caller repeats it.
 func (g Group) kill() error {
 	err := os.WriteFile(filepath.Join(g.Dir, "cgroup.kill"), []byte("1"), 0)
 	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {

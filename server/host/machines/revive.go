@@ -18,7 +18,7 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 	for {
 		ids, err := s.IDs()
 		if err != nil {
-			log.WarnContext(ctx, "cannot look for machines that are to run", "error", err)
+			log.WarnContext(ctx, "cannot list the machines that should be running", "error", err)
 		}
 		for _, id := range ids {
 			if !abandoned(id) {

@@ -137,7 +137,7 @@ func (s *Store) CheckBuried(id string) error {
 	} else if err != nil {
 		return err
 	}
-	return provider.Errorf(provider.Unknown, "machine %s was terminated: it is not made again", id)
+	return provider.Errorf(provider.Unknown, "machine %s was terminated: it cannot be launched again", id)
 }
 
 // IDs returns the machines that have a directory, in order.

@@ -63,7 +63,7 @@ func ensureBridge(n Network, name, alias string) error {
 	return netlink.LinkSetUp(link)
 }
 
-// RemoveLink removes an interface; that there is none is success.
+// RemoveLink removes an interface. A missing interface is not an error.
 func RemoveLink(name string) error {
 	link, err := netlink.LinkByName(name)
 	if err == nil {

@@ -109,7 +109,7 @@ func (m *Manager) Find(name string) (Network, bool) {
 	return n, ok
 }
 
-// Place checks where a machine is to be: its network, and its address with the length of the network's prefix.
+// Place validates a machine's placement: its network, and its address with the network's prefix length.
 func (m *Manager) Place(request *provisionrv1.LaunchRequest) (Network, netip.Prefix, error) {
 	n, ok := m.Find(request.GetNetwork())
 	if !ok {

@@ -141,7 +141,7 @@ func kindOfCode(code string, status int) provider.Kind {
 	return provider.Unknown
 }
 
-// codeOf returns the error code of AWS in err, and the HTTP status of its response; "" and 0 where there is none.
+// codeOf returns the error code of AWS in err, and the HTTP status of its response; "" and 0 if there is none.
 func codeOf(err error) (code string, status int) {
 	var response *smithyhttp.ResponseError
 	if errors.As(err, &response) && response.HTTPResponse() != nil {
@@ -231,7 +231,7 @@ func (p *Provider) refused(doing string, err error, code string, status int) err
 			"allow it in their policy: the documentation of provider aws names all permissions", doing, said)
 	case "OptInRequired", "PendingVerification", "Blocked", "AccountDisabled", "RegionDisabledException":
 		return provider.Errorf(provider.Unauthorized, "cannot %s: the credentials are valid, but the account has no access to that: %s; "+
-			"have its owner subscribe to the image or service, or complete the account, in the AWS console", doing, said)
+			"its owner must subscribe to the image or service, or complete the account, in the AWS console", doing, said)
 	case "AuthFailure":
 		if strings.Contains(said, "Not authorized for") {
 			return provider.Errorf(provider.Invalid, "cannot %s: %s: it belongs to another account, which must share it", doing, said)

@@ -126,7 +126,7 @@ func (p *Provider) tagGroup(ctx context.Context, group types.SecurityGroup, labe
 	return p.classify(ctx, "tag security group "+id, err)
 }
 
-// furtherGroups finds the account's own groups that machines are to be in, by id, by name or by tag.
+// furtherGroups finds the account's additional security groups for machines, by id, name or tag.
 func (p *Provider) furtherGroups(ctx context.Context, vpc string, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
@@ -189,7 +189,7 @@ func (p *Provider) ensureEgress(ctx context.Context, n network, group types.Secu
 	}
 	return p.each(ctx, "let out what group "+awssdk.ToString(group.GroupId)+" sends", add, func(rules []rule) error {
 		_, err := api.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{GroupId: group.GroupId, IpPermissions: permissions(rules)})
-		if p.lacks(ctx, err, "groups let out what the server lets out") {
+		if p.lacks(ctx, err, "security groups keep the server's default outbound rules") {
 			return nil
 		}
 		return err

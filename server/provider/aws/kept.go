@@ -143,7 +143,7 @@ func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.Lau
 		zone := awssdk.ToString(d.AvailabilityZone)
 		switch by := d.holder(); {
 		case by == "" && instance == "" && r.GetChoice().GetZone() != "" && zone != r.GetChoice().GetZone():
-			return nil, provider.Errorf(provider.Invalid, "disk %d of %s (%s) is in zone %s, the machine was to be in %s",
+			return nil, provider.Errorf(provider.Invalid, "disk %d of %s (%s) is in zone %s, but the machine is planned for %s",
 				d.number, r.GetSlot(), d.id(), zone, r.GetChoice().GetZone())
 		case by != "" && by != instance:
 			machines, err := p.machinesOf(ctx, []string{by})
@@ -182,7 +182,7 @@ func (p *Provider) claim(ctx context.Context, api *apis, r *provisionrv1.LaunchR
 	for _, i := range left {
 		ids = append(ids, all[i].id())
 	}
-	return provider.Errorf(provider.Invalid, "it is not known which disks of %s the volumes %s are: give each that is to be one the tag %s=<number>, and the others %s=0",
+	return provider.Errorf(provider.Invalid, "it is not known which disks of %s the volumes %s are: give each kept disk the tag %s=<number>, and the others %s=0",
 		r.GetSlot(), strings.Join(ids, ", "), tagDisk, tagDisk)
 }
 

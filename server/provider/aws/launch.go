@@ -141,7 +141,7 @@ func replayed(i types.Instance, began time.Time) bool {
 	return i.State == nil || i.State.Name != types.InstanceStateNamePending || i.LaunchTime != nil && i.LaunchTime.Before(began.Add(-skew))
 }
 
-// current returns what is now of an instance from a replayed answer, which may tell of its beginning.
+// current returns an instance's current state, since a replayed answer may describe it at launch.
 func (p *Provider) current(ctx context.Context, i types.Instance) (types.Instance, error) {
 	now, err := p.describeIDs(ctx, awssdk.ToString(i.InstanceId))
 	switch {

@@ -39,7 +39,7 @@ func (p *Provider) spread(ctx context.Context, n network, f provider.Firewall, f
 	for i := 0; err == nil && len(rest) > 0; i++ {
 		if i == len(parts) {
 			if i+1 == groupsLimit {
-				return parts, provider.Errorf(provider.QuotaExceeded, "%d rules of pool %s have no room in %d security groups: allow fewer ranges, or have the quota "+
+				return parts, provider.Errorf(provider.QuotaExceeded, "%d rules of pool %s do not fit in %d security groups: allow fewer ranges, or have the quota "+
 					"of rules per security group raised", len(rest), f.Pool, groupsLimit)
 			}
 			part, err := p.createGroup(ctx, n, f.Pool, p.partTags(f.Pool, i+2, f.Labels))

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// choiceLimit bounds an offer: who has 64 places without capacity does better to wait.
+	// choiceLimit bounds an offer: after 64 choices without capacity, waiting is better than trying more.
 	choiceLimit = 64
 	// extraRootGiB is the key in Choice.extra of the root disk's size: the image's is not known at launch any more.
 	extraRootGiB = "root-gib"

@@ -166,7 +166,7 @@ func (p *Provider) newestImage(ctx context.Context, owner, name, goarch string) 
 	}
 	matches, err := regexp.Compile("^" + strings.ReplaceAll(regexp.QuoteMeta(cmp.Or(name, "*")), `\*`, ".*") + "$")
 	if err != nil {
-		return image{}, provider.Errorf(provider.Invalid, "%q is no name of an image", name)
+		return image{}, provider.Errorf(provider.Invalid, "%q is not a valid image name", name)
 	}
 	switch {
 	case owner == anyOwner:

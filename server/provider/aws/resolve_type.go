@@ -67,7 +67,7 @@ func (p *Provider) findTypes(ctx context.Context, h *provisionrv1.Hardware, goar
 			return nil, "", provider.Errorf(provider.Invalid, "region %s has no instance type for %s with %d cpus and %d MiB of memory",
 				p.config.Spec.GetRegion(), goarch, h.GetCpus(), h.GetMemoryMib())
 		}
-		return chosen, "type " + chosen[0].name + ": by its size the cheapest that has what is wanted, as hardware.types names none (EC2 does not tell prices)", nil
+		return chosen, "type " + chosen[0].name + ": probably the cheapest that fits, judged by size, since hardware.types is empty (EC2 lists no prices)", nil
 	}
 	for _, name := range h.GetTypes() {
 		at := slices.IndexFunc(all, func(t machineType) bool { return t.name == name })
@@ -86,7 +86,7 @@ func (p *Provider) findTypes(ctx context.Context, h *provisionrv1.Hardware, goar
 	return chosen, "", nil
 }
 
-// unchecked are the types that a wish names where the server does not tell of any.
+// unchecked returns the requested types when the server lists none.
 func unchecked(h *provisionrv1.Hardware) []machineType {
 	var all []machineType
 	for _, name := range h.GetTypes() {

@@ -174,7 +174,7 @@ func TestMoreRulesThanAGroupTakes(t *testing.T) {
 		t.Errorf("a new machine has %v, the old one %v: %v", offer.GetChoices(), c.instancesOf("m-1")[0].Groups, err)
 	}
 	firewall.Rules = narrow(301)
-	if err := p.EnsureFirewall(t.Context(), firewall); provider.KindOf(err) != provider.QuotaExceeded || !strings.Contains(err.Error(), "1 rules of pool zk have no room in 5 security groups") {
+	if err := p.EnsureFirewall(t.Context(), firewall); provider.KindOf(err) != provider.QuotaExceeded || !strings.Contains(err.Error(), "1 rules of pool zk do not fit in 5 security groups") {
 		t.Errorf("%v", err)
 	}
 	if err := p.Terminate(t.Context(), "m-1", ""); err != nil {

@@ -96,7 +96,7 @@ func tagsOf(all map[string]string) []types.Tag {
 	return tags
 }
 
-// tag returns the value of a tag, "" where there is none.
+// tag returns the value of a tag, "" if there is none.
 func tag(tags []types.Tag, key string) string {
 	for _, t := range tags {
 		if awssdk.ToString(t.Key) == key {

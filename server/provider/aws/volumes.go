@@ -72,13 +72,13 @@ func checkVolume(field string, d *provisionrv1.Disk, gib uint32, root bool) erro
 	case iops == 0 && rule.required:
 		return refuse("iops", "is missing: a volume of type %s has %d to %d", kind, rule.iops.least, min(rule.iops.most, rule.perGiB*gib))
 	case iops > 0 && rule.iops.most == 0:
-		return refuse("iops", "a volume of type %s has none to choose: remove it, or use gp3 or io2", kind)
+		return refuse("iops", "a volume of type %s does not support this setting: remove it, or use gp3 or io2", kind)
 	case iops > 0 && !rule.iops.has(iops):
 		return refuse("iops", "a volume of type %s has %d to %d, not %d", kind, rule.iops.least, rule.iops.most, iops)
 	case iops > max(rule.perGiB*gib, rule.iops.least):
 		return refuse("iops", "a volume of type %s has up to %d for each GiB, which makes %d for %d GiB, not %d", kind, rule.perGiB, rule.perGiB*gib, gib, iops)
 	case throughput > 0 && rule.throughput.most == 0:
-		return refuse("throughputMibps", "a volume of type %s has none to choose: remove it, or use gp3", kind)
+		return refuse("throughputMibps", "a volume of type %s does not support this setting: remove it, or use gp3", kind)
 	case throughput > 0 && !rule.throughput.has(throughput):
 		return refuse("throughputMibps", "a volume of type %s has %d to %d, not %d", kind, rule.throughput.least, rule.throughput.most, throughput)
 	case 4*throughput > max(iops, rule.iops.least):

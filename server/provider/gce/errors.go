@@ -64,7 +64,7 @@ func (p *Provider) refused(verb string, e *googleapi.Error) error {
 		limited.After = after
 		return limited
 	case e.Code == http.StatusUnauthorized:
-		return provider.Errorf(provider.Unauthorized, "gce: cannot %s: the credentials are refused (%s); give the servers such as are valid for project %s", verb, chain, p.project)
+		return provider.Errorf(provider.Unauthorized, "gce: cannot %s: the credentials are refused (%s); give the servers credentials that are valid for project %s", verb, chain, p.project)
 	case reason == "quotaExceeded":
 		return provider.Errorf(provider.QuotaExceeded, "gce: cannot %s: %s", verb, message)
 	case e.Code == http.StatusForbidden:
@@ -98,7 +98,7 @@ func public(message string) string {
 	return message
 }
 
-// conflict says that a resource of that name may exist: whoever asks looks for it then.
+// conflict means that a resource of that name may exist; the caller then looks it up.
 func conflict(err error) bool {
 	var e *googleapi.Error
 	return errors.As(err, &e) && e.Code == http.StatusConflict

@@ -200,7 +200,7 @@ func (p *Provider) firewalls(ctx context.Context, home string) (*compute.Service
 	return api, all, p.unlisted(p.shared(home, p.failed("list firewall rules", err)))
 }
 
-// shared tells of the permissions that a shared network takes in its own project.
+// shared explains the permissions that a shared network requires in its host project.
 func (p *Provider) shared(home string, err error) error {
 	if home == p.project || provider.KindOf(err) != provider.Unauthorized {
 		return err
@@ -295,7 +295,7 @@ func (p *Provider) patch(ctx context.Context, api *compute.Service, home string,
 	forced := *wanted
 	forced.ForceSendFields = []string{"Disabled", "SourceRanges", "SourceTags"}
 	o, err := api.Firewalls.Patch(home, wanted.Name, &forced).Context(ctx).Do()
-	if !p.lacks(ctx, err, "firewall rules that change are deleted and made anew") {
+	if !p.lacks(ctx, err, "firewall rules that change are deleted and created again") {
 		return o, err
 	}
 	verb := "delete firewall rule " + wanted.Name

@@ -76,7 +76,7 @@ func ownImages(os *provisionrv1.OperatingSystem, architecture string) (project, 
 		}
 		return "ubuntu-os-cloud", family, nil
 	}
-	return "", "", provider.Errorf(provider.Invalid, "gce: there is no one image family of %s %s: choose an image, as image: {family: ..., owner: %s-cloud}",
+	return "", "", provider.Errorf(provider.Invalid, "gce: there is no single image family of %s %s: choose an image, as image: {family: ..., owner: %s-cloud}",
 		os.GetDistribution(), os.GetRelease(), os.GetDistribution())
 }
 
@@ -101,7 +101,7 @@ func familiesOf(all []*compute.Image) []string {
 	return slices.DeleteFunc(namesOf(all, func(i *compute.Image) string { return i.Family }), func(family string) bool { return family == "" })
 }
 
-// newest of the images that match, are for the architecture and are not deprecated; nil where there is none.
+// newest of the images that match, are for the architecture and are not deprecated; nil if there is none.
 func newest(all []*compute.Image, architecture string, matches func(*compute.Image) bool) *compute.Image {
 	var newest *compute.Image
 	for _, i := range all {
@@ -116,7 +116,7 @@ func newest(all []*compute.Image, architecture string, matches func(*compute.Ima
 	return newest
 }
 
-// imageOr returns the image, or says which images or families are named alike where there is none.
+// imageOr returns the image, or says which images or families are named alike if there is none.
 func (p *Provider) imageOr(ctx context.Context, api *compute.Service, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
 	if !absent(err, name) {
 		return found, p.failed("look for "+what+" "+name, err)
@@ -144,7 +144,7 @@ func (p *Provider) imageNamed(ctx context.Context, api *compute.Service, project
 	expression := strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
 	matches, err := regexp.Compile("^(?:" + expression + ")$")
 	if err != nil {
-		return nil, provider.Errorf(provider.Invalid, "gce: %q is no name of an image", pattern)
+		return nil, provider.Errorf(provider.Invalid, "gce: %q is not a valid image name", pattern)
 	}
 	// The filter spares pages; what counts is the match here.
 	all, err := p.images(ctx, api, project, "name eq '"+expression+"'")

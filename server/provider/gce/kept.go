@@ -91,7 +91,7 @@ func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisi
 			}
 		}
 		if zone != r.GetChoice().GetZone() {
-			return nil, provider.Errorf(provider.Invalid, "gce: disk %d of %s (%s) is in zone %s, the machine was to be in %s", n, r.GetSlot(), d.Name, zone, r.GetChoice().GetZone())
+			return nil, provider.Errorf(provider.Invalid, "gce: disk %d of %s (%s) is in zone %s, but the machine is planned for %s", n, r.GetSlot(), d.Name, zone, r.GetChoice().GetZone())
 		}
 	}
 	for n, source := range found {
@@ -150,7 +150,7 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	zone, name, ok := splitID(id)
 	if !ok || !p.inRegion(zone) {
-		return provider.Errorf(provider.Invalid, "gce: %q is no disk of region %s", id, p.region)
+		return provider.Errorf(provider.Invalid, "gce: %q is not a disk in region %s", id, p.region)
 	}
 	api, err := p.api(ctx)
 	if err != nil {

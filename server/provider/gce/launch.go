@@ -111,11 +111,11 @@ func (p *Provider) checkLaunch(request provider.LaunchRequest) error {
 	case !p.inRegion(c.GetZone()):
 		return provider.Errorf(provider.Invalid, "gce: zone %s is not of region %s", c.GetZone(), p.region)
 	case slices.ContainsFunc(r.GetKeptDisks(), func(n uint32) bool { return n < 1 || int(n) > len(r.GetHardware().GetDisks()) }):
-		return provider.Errorf(provider.Invalid, "gce: machine %s has fewer disks than it is to keep", r.GetMachineId())
+		return provider.Errorf(provider.Invalid, "gce: machine %s is asked to keep a disk that it does not have", r.GetMachineId())
 	case len(request.UserData) > userDataLimit:
 		return provider.Errorf(provider.Invalid, "gce: user-data has %d bytes, more than %d", len(request.UserData), userDataLimit)
 	case !utf8.Valid(request.UserData):
-		return provider.Errorf(provider.Invalid, "gce: user-data is no UTF-8 text, as a metadata value must be")
+		return provider.Errorf(provider.Invalid, "gce: user-data is not UTF-8 text, as a metadata value must be")
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func deviceName(n int) string {
 	return fmt.Sprintf("disk-%d", n)
 }
 
-// find returns the instance of that name, or nil where there is none.
+// find returns the instance of that name, or nil if there is none.
 func (p *Provider) find(ctx context.Context, api *compute.Service, zone, name string) (*compute.Instance, error) {
 	i, err := api.Instances.Get(p.project, zone, name).Fields(foundFields).Context(ctx).Do()
 	switch {

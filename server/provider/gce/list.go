@@ -25,7 +25,7 @@ const (
 	// scoped are the fields of a list of all zones beside the items themselves.
 	scoped = googleapi.Field("nextPageToken,unreachables,warning,items/*/warning")
 	zonal  = googleapi.Field("nextPageToken,warning")
-	// diskGrace is how old a disk must be to count as left: one that is made before its instance is none.
+	// diskGrace is the age at which a disk counts as orphaned; a younger one may be waiting for its instance.
 	diskGrace = time.Minute
 )
 

@@ -32,7 +32,7 @@ func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone st
 		} else {
 			o, err = api.GlobalOperations.Wait(home, name).Context(ctx).Do()
 		}
-		if p.lacks(ctx, err, "operations are asked for now and then") {
+		if p.lacks(ctx, err, "operations are polled") {
 			if zone != "" {
 				o, err = api.ZoneOperations.Get(p.project, zone, name).Context(ctx).Do()
 			} else {

@@ -36,7 +36,7 @@ func (p *Provider) checkKey(key string) error {
 	case key == "":
 		return nil
 	case form == nil:
-		return provider.Errorf(provider.Invalid, "gce: %q is no key of a disk, as projects/PROJECT/locations/%s/keyRings/RING/cryptoKeys/KEY", key, p.region)
+		return provider.Errorf(provider.Invalid, "gce: %q is not a disk encryption key, such as projects/PROJECT/locations/%s/keyRings/RING/cryptoKeys/KEY", key, p.region)
 	case form[1] != p.region && form[1] != "global" && strings.Contains(form[1], "-"): // "europe" and the like have several regions
 		return provider.Errorf(provider.Invalid, "gce: key %s is in location %s: disks in %s take one of that region", key, form[1], p.region)
 	}
@@ -47,7 +47,7 @@ func (p *Provider) checkKey(key string) error {
 func (p *Provider) checkOwn(ctx context.Context, api *compute.Service, placement *provisionrv1.Placement) error {
 	for _, group := range placement.GetFirewallGroups() {
 		if !name1035.MatchString(group) {
-			return provider.Errorf(provider.Invalid, "gce: %q in placement.firewallGroups is no network tag, as web-servers", group)
+			return provider.Errorf(provider.Invalid, "gce: %q in placement.firewallGroups is not a valid network tag, such as web-servers", group)
 		}
 	}
 	wanted := placement.GetPublicAddresses()

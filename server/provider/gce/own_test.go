@@ -35,13 +35,13 @@ func TestWhatThePeopleOfAProjectBring(t *testing.T) {
 		t.Errorf("disks %+v", sent.Disks)
 	}
 	for want, change := range map[string]func(*provisionrv1.Wish){
-		"is no key of a disk, as projects/PROJECT/": func(w *provisionrv1.Wish) {
+		"is not a disk encryption key, such as projects/PROJECT/": func(w *provisionrv1.Wish) {
 			w.Hardware = &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Key: "alias/x"}}
 		},
 		"is in location us-east1": func(w *provisionrv1.Wish) {
 			w.Hardware = &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Key: strings.Replace(key, "europe-west3", "us-east1", 1)}}
 		},
-		`"Web Servers" in placement.firewallGroups is no network tag`: func(w *provisionrv1.Wish) {
+		`"Web Servers" in placement.firewallGroups is not a valid network tag`: func(w *provisionrv1.Wish) {
 			w.Placement = &provisionrv1.Placement{FirewallGroups: []string{"Web Servers"}}
 		},
 		"there is no reserved address 198.51.100.12": func(w *provisionrv1.Wish) {

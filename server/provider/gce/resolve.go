@@ -26,7 +26,7 @@ const (
 // Resolve implements provider.Provider.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if w.GetPlacement().GetKeyPair() != "" {
-		return nil, provider.Errorf(provider.Invalid, "gce: there are no key pairs here: ssh access is the pool's users'")
+		return nil, provider.Errorf(provider.Invalid, "gce: there are no key pairs here: give ssh keys in the pool's users")
 	}
 	api, err := p.api(ctx)
 	if err != nil {

@@ -42,7 +42,7 @@ func TestResolve(t *testing.T) {
 		{"a type too small", wish(hardware(&provisionrv1.Hardware{Types: []string{"e2-micro"}, MemoryMib: 2048})), []string{"less than"}, provider.Invalid},
 		{"a root disk too small", wish(hardware(&provisionrv1.Hardware{DiskGib: 5})), []string{"no room for image"}, provider.Invalid},
 		{"key pair", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "me"} }), []string{"key pairs"}, provider.Invalid},
-		{"IPv6 where there is none", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Ipv6: true} }), []string{"IPv6"}, provider.Invalid},
+		{"IPv6 if there is none", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Ipv6: true} }), []string{"IPv6"}, provider.Invalid},
 		{"an image's parameter", wish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Parameter: "/x"} }), []string{"images are chosen"}, provider.Invalid},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -101,7 +101,7 @@ type tokenError struct{ cause error }
 func (e *tokenError) Error() string { return "no access token could be had" }
 func (e *tokenError) Unwrap() error { return e.cause }
 
-// passing tells whether the token may be had later: whoever issues it was not reached, or had a fault of its own.
+// passing reports whether a token error is temporary: the issuer was unreachable or failed.
 func (e *tokenError) passing() bool {
 	var retrieve *oauth2.RetrieveError
 	var issue *auth.Error
@@ -125,7 +125,7 @@ func endpointOf(e *provisionrv1.Endpoint) (string, error) {
 	}
 	u, err := url.Parse(e.GetUrl())
 	if err != nil || u.Host == "" || u.RawQuery != "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", provider.Errorf(provider.Invalid, "gce: %q is no endpoint as https://compute.example.com/compute/v1/", e.GetUrl())
+		return "", provider.Errorf(provider.Invalid, "gce: %q is not an endpoint such as https://compute.example.com/compute/v1/", e.GetUrl())
 	}
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = "/compute/v1/"

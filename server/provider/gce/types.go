@@ -119,7 +119,7 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 			return nil, nil, provider.Errorf(provider.Invalid, "gce: no machine type of %s has %d processors of %s and %d MiB", p.region,
 				w.GetHardware().GetCpus(), architectureOf(w), w.GetHardware().GetMemoryMib())
 		}
-		why = []string{"type " + names[0] + ": by its size and family the cheapest that has what is wanted, as hardware.types names none (the Compute Engine API does not tell prices)"}
+		why = []string{"type " + names[0] + ": probably the cheapest that fits, judged by size and family, since hardware.types is empty (the Compute Engine API lists no prices)"}
 	}
 	for _, name := range names {
 		somewhere := false
@@ -139,7 +139,7 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s takes no disks of type %s: use %s", name, unfit, usualDisk(name))
 			}
 			if t.GuestCpus < int64(w.GetHardware().GetCpus()) || t.MemoryMb < int64(w.GetHardware().GetMemoryMib()) {
-				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s has %d processors and %d MiB, less than what is wanted", name, t.GuestCpus, t.MemoryMb)
+				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s has %d processors and %d MiB, less than the pool requests", name, t.GuestCpus, t.MemoryMb)
 			}
 			fit = append(fit, typed{zone, t})
 		}

@@ -43,7 +43,7 @@ func (p *Provider) portBody(r *provisionrv1.LaunchRequest) ports.CreateOpts {
 	}
 	fixed := []ports.IP{{SubnetID: choice.GetSubnet(), IPAddress: r.GetAddress()}}
 	if r.GetAddress() == "" {
-		// Without an address of ours the claim is a hardware address, which is as exclusive.
+		// Without an assigned IP address the claim is a hardware address, which is equally exclusive.
 		opts.MACAddress = hardwareAddress(p.cluster, r.GetMachineId())
 	}
 	if six := choice.GetExtra()[extraSubnet6]; six != "" {
@@ -144,7 +144,7 @@ func definite(err error) error {
 	return err
 }
 
-// taken says who has the address. A port of this machine is another launch's, a moment ahead.
+// taken reports the address's owner. A port of this machine belongs to a concurrent launch.
 func (p *Provider) taken(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
 	opts := ports.ListOpts{NetworkID: r.GetChoice().GetNetwork()}
 	what := "hardware address " + hardwareAddress(p.cluster, r.GetMachineId())
@@ -169,7 +169,7 @@ func (p *Provider) taken(ctx context.Context, s *session, r *provisionrv1.Launch
 		return provider.Errorf(provider.Unknown, "openstack: %s is still that of machine %s", what, machine)
 	}
 	return provider.Errorf(provider.Invalid, "openstack: %s is taken by port %s (%s), which is not one of this cluster: "+
-		"give the network a cidr that is apart from the subnet's allocation pools", what, strings.TrimSpace(holder.ID+" "+holder.Name), owner(&holder))
+		"give the network a cidr outside the subnet's allocation pools", what, strings.TrimSpace(holder.ID+" "+holder.Name), owner(&holder))
 }
 
 func owner(port *ports.Port) string {
@@ -182,7 +182,7 @@ func owner(port *ports.Port) string {
 // takeOver makes the claim of an earlier launch this one's.
 func (p *Provider) takeOver(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, found *ports.Port) (*ports.Port, error) {
 	if a := r.GetAddress(); a != "" && !slices.ContainsFunc(found.FixedIPs, func(ip ports.IP) bool { return ip.IPAddress == a }) {
-		return nil, provider.Errorf(provider.Unknown, "openstack: port %s of the machine has not address %s", found.ID, a)
+		return nil, provider.Errorf(provider.Unknown, "openstack: port %s of the machine does not have address %s", found.ID, a)
 	}
 	got := ports.Get(ctx, s.network, found.ID)
 	port, err := got.Extract()

@@ -59,7 +59,7 @@ func (p *Provider) credentials() (access, error) {
 
 func (a *access) refused(why string) error {
 	return provider.Errorf(provider.Unauthorized, "openstack: there are no usable credentials (%s): %s; "+
-		"have the servers' clouds.yaml or OS_ variables name an auth_url and an application credential or a user with a project",
+		"in the servers' clouds.yaml or OS_ variables, set an auth_url and an application credential or a user with a project",
 		a.chain, why)
 }
 

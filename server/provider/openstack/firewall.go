@@ -49,7 +49,7 @@ func (p *Provider) groups(ctx context.Context, s *session) (map[string]groups.Se
 	return found, err
 }
 
-// furtherGroups finds the project's own groups that machines are to be in, by id, name or tag.
+// furtherGroups finds the project's additional security groups for machines, by id, name or tag.
 func (p *Provider) furtherGroups(ctx context.Context, s *session, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil

@@ -159,7 +159,7 @@ func (p *Provider) attach(ctx context.Context, s *session, v *volumes.Volume, gi
 			_, err = volumeattach.Create(ctx, s.compute, serverID, volumeattach.CreateOpts{VolumeID: v.ID}).Extract()
 			return false, fail(err, "attaching volume "+v.ID)
 		case strings.HasPrefix(now.Status, "error"):
-			return false, provider.Errorf(provider.Unknown, "openstack: disk %s of %s (volume %s) has the status %s: have the cloud's operator mend it, "+
+			return false, provider.Errorf(provider.Unknown, "openstack: disk %s of %s (volume %s) has the status %s: ask the cloud's operator to repair it, "+
 				"or delete it if nothing on it is needed", now.Metadata[keyDisk], now.Metadata[keySlot], v.ID, now.Status)
 		}
 		return false, nil

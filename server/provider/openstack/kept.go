@@ -139,7 +139,7 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 		switch own := request.Request.GetChoice().GetZone(); {
 		case zone == "" || zone == own:
 		case own != "":
-			return request, provider.Errorf(provider.Invalid, "openstack: disk %d of %s (volume %s) is in zone %s, the machine was to be in %s", n, r.GetSlot(), v.ID, zone, own)
+			return request, provider.Errorf(provider.Invalid, "openstack: disk %d of %s (volume %s) is in zone %s, but the machine is planned for %s", n, r.GetSlot(), v.ID, zone, own)
 		default:
 			request.Request = proto.CloneOf(r)
 			request.Request.Choice.Zone = zone

@@ -43,7 +43,7 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: the request has no choice of image, flavor and network")
 	}
 	if slices.ContainsFunc(r.GetKeptDisks(), func(n uint32) bool { return n < 1 || int(n) > len(r.GetHardware().GetDisks()) }) {
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: machine %s has fewer disks than it is to keep", r.GetMachineId())
+		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: machine %s is asked to keep a disk that it does not have", r.GetMachineId())
 	}
 	unlock, err := p.launches.lock(ctx, r.GetMachineId())
 	if err != nil {

@@ -167,7 +167,7 @@ func namedFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.
 			return nil, provider.Errorf(provider.Invalid, "openstack: there is no flavor %q%s", want, hint(want, names))
 		}
 		if why := unfitFlavor(all[i], h, image); why != "" {
-			return nil, provider.Errorf(provider.Invalid, "openstack: flavor %s does not do: %s", all[i].Name, why)
+			return nil, provider.Errorf(provider.Invalid, "openstack: flavor %s is not suitable: %s", all[i].Name, why)
 		}
 		found = append(found, all[i])
 	}

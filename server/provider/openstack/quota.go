@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// usage is a limit of the project and how much of it is used. A negative limit is none.
+// usage is a limit of the project and how much of it is used. A negative limit means unlimited.
 type usage struct {
 	name        string
 	limit, used int

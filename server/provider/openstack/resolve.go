@@ -65,7 +65,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	}
 	offer.Warnings = append(offer.Warnings, warnings...)
 	if len(wish.GetHardware().GetTypes()) == 0 {
-		offer.Notes = []string{"type " + types[0].Name + ": the flavor with the fewest processors, then the least memory, that has what is wanted, as hardware.types names none (OpenStack has no prices)"}
+		offer.Notes = []string{"type " + types[0].Name + ": the flavor with the fewest processors, then the least memory, that fits, since hardware.types is empty (OpenStack has no prices)"}
 	}
 	for _, flavor := range types {
 		for _, zone := range zones {

@@ -82,7 +82,7 @@ type Controls struct {
 	// Sent is what the cloud was asked for when it made the machine: image, type, zone, network, subnet, groups and spot
 	// in its own ids. Fields that the API does not have are empty in it.
 	Sent func(t *testing.T, machineID string) *provisionrv1.Choice
-	// Rules reads the rules of a pool's group; not ok where there is none. Order does not matter. A source that is a group
+	// Rules reads the rules of a pool's group; not ok if there is none. Order does not matter. A source that is a group
 	// is named by its pool.
 	Rules func(t *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool)
 	// AddRule adds a rule to a pool's group, as a person might by hand.

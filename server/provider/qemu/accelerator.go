@@ -110,7 +110,7 @@ func probe(ctx context.Context, kernel string) error {
 		return fmt.Errorf("%w: %s", errors.Join(err, ctx.Err()), bytes.TrimSpace(out[max(0, len(out)-300):]))
 	}
 	if !bytes.Contains(out, []byte("Kernel panic")) {
-		return errors.New("the kernel did not come to its end")
+		return errors.New("the test kernel did not finish booting")
 	}
 	return nil
 }

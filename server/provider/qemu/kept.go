@@ -140,7 +140,7 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 	return all, nil
 }
 
-// diskOf reads the name of a kept disk's file; nil where it is none, as what an interrupted launch left.
+// diskOf parses the file name of a kept disk. It returns nil for other files, such as leftovers of an interrupted launch.
 func diskOf(path string) *provisionrv1.KeptDisk {
 	slot := filepath.Base(filepath.Dir(path))
 	number, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), keptSuffix), 10, 32)
@@ -154,7 +154,7 @@ func diskOf(path string) *provisionrv1.KeptDisk {
 func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	d := diskOf(id + keptSuffix)
 	if d == nil || d.GetId() != id {
-		return provider.Errorf(provider.Invalid, "%q is no kept disk of provider %s", id, p.config.Name)
+		return provider.Errorf(provider.Invalid, "%q is not a kept disk of provider %s", id, p.config.Name)
 	}
 	lock, err := p.lockSlot(ctx, d.GetSlot())
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 // defaultCPUs is two where the host has them: a boot has things to do at the same time.
 func defaultCPUs() uint32 { return uint32(min(2, runtime.NumCPU())) }
 
-// placed is where a machine is to be.
+// placed is a machine's placement.
 type placed struct {
 	network network.Network
 	address netip.Prefix
@@ -119,7 +119,7 @@ func wanted(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.Op
 		}
 	}
 	if h.GetRootDisk().GetKeep() {
-		return refuse("a root disk that is kept: every machine boots from the image; have the data on one of hardware.disks")
+		return refuse("a root disk that is kept: every machine boots from the image; put the data on one of hardware.disks")
 	}
 	for n, d := range h.GetDisks() {
 		if d.GetSizeGib() == 0 {

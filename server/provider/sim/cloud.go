@@ -135,7 +135,7 @@ func (c *Cloud) SetCapacity(zone, machineType string, machines int) {
 	c.room[place{zone, machineType}] = machines
 }
 
-// SetQuota bounds how many machines the account may have. A negative bound is none.
+// SetQuota bounds how many machines the account may have. A negative bound means unlimited.
 func (c *Cloud) SetQuota(machines int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

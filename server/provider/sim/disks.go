@@ -54,7 +54,7 @@ func (c *Cloud) free(cluster string, r *provisionrv1.LaunchRequest) error {
 	return nil
 }
 
-// attach gives an instance one kept disk of its slot, which is made where there is none.
+// attach gives an instance one kept disk of its slot, which is made if there is none.
 func (c *Cloud) attach(cluster string, r *provisionrv1.LaunchRequest, instance string, n uint32) error {
 	if err := c.free(cluster, r); err != nil {
 		return err

@@ -58,7 +58,7 @@ func (c *Cloud) AddRule(cluster, pool string, rule provider.FirewallRule) {
 	g.rules = append(g.rules, rule)
 }
 
-// change is what takes a group from what it is to what it is to be.
+// change is the difference between a group's current and desired state.
 type change struct {
 	create      []string
 	add, remove []provider.FirewallRule

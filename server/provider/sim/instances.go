@@ -44,7 +44,7 @@ func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Insta
 	case c.closed:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "the simulated cloud is closed")
 	case c.ended[key]:
-		return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s was terminated: its token makes no other", key.machine)
+		return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s was terminated: its token cannot launch another", key.machine)
 	}
 	if err := c.check(choice); err != nil {
 		return provider.Instance{}, err

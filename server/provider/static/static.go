@@ -74,7 +74,7 @@ func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionr
 			ImageName: "existing machine", Architecture: w.GetHardware().GetArchitecture(), PriceClass: "yours",
 			Cpus: w.GetHardware().GetCpus(), MemoryMib: w.GetHardware().GetMemoryMib(),
 		}},
-		Warnings: []string{"each machine waits until a person has it join: see `provisionr machine adopt --help`"},
+		Warnings: []string{"each machine waits until someone adopts it: see `provisionr machine adopt --help`"},
 	}, nil
 }
 
@@ -96,7 +96,7 @@ func (p *Provider) Launch(_ context.Context, r provider.LaunchRequest) (provider
 		}
 		return instance(m), nil
 	}
-	return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s is not to exist: its record is gone or terminating", id)
+	return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s must not be launched: its record is gone or terminating", id)
 }
 
 // Terminate implements provider.Provider. The machine itself is nobody's business: its agent is refused from now on.
@@ -108,16 +108,16 @@ func (p *Provider) Prune(context.Context, string, string) error { return nil }
 // EnsureNetwork implements provider.Provider: the network is what a person says it is.
 func (p *Provider) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	if _, err := netip.ParsePrefix(n.GetSpec().GetCidr()); err != nil {
-		return nil, provider.Errorf(provider.Invalid, "network %s needs its range: machines that are adopted cannot say it: %w", n.GetMetadata().GetName(), err)
+		return nil, provider.Errorf(provider.Invalid, "network %s needs its range: it cannot be discovered from adopted machines: %w", n.GetMetadata().GetName(), err)
 	}
 	return proto.CloneOf(n.GetSpec()), nil
 }
 
-// Console implements provider.Provider: it says that there is none to be had.
+// Console implements provider.Provider. It reports that no console is available.
 func (p *Provider) Console(_ context.Context, machineID, _ string) (string, error) {
 	for m := range p.config.Machines() {
 		if m.GetMetadata().GetName() == machineID && p.has(m) {
-			return "this machine was adopted: its console is known to those who run it, not here\n", nil
+			return "this machine was adopted: ask its operator for the console output\n", nil
 		}
 	}
 	return "", provider.Errorf(provider.NotFound, "no machine %q", machineID)

@@ -106,7 +106,7 @@ const (
 	attrTable = 1
 )
 
-// firewall hashes the rules of a table of family inet as the kernel lists them, but for what counts packets.
+// firewall hashes the rules of a table of family inet as the kernel lists them, except for packet counters.
 func firewall(table, record string) (bool, error) {
 	fd, err := syscall.Socket(syscall.AF_NETLINK, syscall.SOCK_RAW|syscall.SOCK_CLOEXEC, syscall.NETLINK_NETFILTER)
 	if err != nil {

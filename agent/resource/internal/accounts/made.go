@@ -29,7 +29,7 @@ func MadeGroups(h *host.Host) (map[string]int, error) {
 	return made, nil
 }
 
-// NoteGroup notes that a group is ours, or with ours false that it is none of ours any more.
+// NoteGroup records whether the agent manages a group.
 func (r *Reader) NoteGroup(name string, ours bool) error {
 	making.Lock()
 	defer making.Unlock()

@@ -25,7 +25,7 @@ const (
 // transport makes requests of one connection each (RFC 9112). The one of net/http does far more, and is a megabyte of the
 // agent.
 type transport struct {
-	// proxy is nil where there is none.
+	// proxy is nil if there is none.
 	proxy   *url.URL
 	noProxy []string
 	// tls and resolve, which says where a server of host:port is, are nil but in tests.

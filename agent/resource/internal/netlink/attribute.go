@@ -65,7 +65,7 @@ func (a Attributes) Text(kind uint16) string {
 	return string(b)
 }
 
-// Number returns an attribute's value as a number in the machine's byte order; 0 where there is none.
+// Number returns an attribute's value as a number in the machine's byte order; 0 if there is none.
 func (a Attributes) Number(kind uint16) uint32 {
 	if len(a[kind]) != 4 {
 		return 0

@@ -61,7 +61,7 @@ func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) 
 	}
 }
 
-// holder says who has a lock.
+// holder describes the process that holds a lock.
 func holder(h *host.Host, file *os.File, lock string) string {
 	asked := syscall.Flock_t{Type: syscall.F_WRLCK, Whence: io.SeekStart}
 	if err := syscall.FcntlFlock(file.Fd(), syscall.F_GETLK, &asked); err != nil || asked.Type == syscall.F_UNLCK || asked.Pid <= 0 {

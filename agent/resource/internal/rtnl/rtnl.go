@@ -167,7 +167,7 @@ func (c *Conn) DeleteAddress(a Address) error {
 	return ignore(c.nl.Do(unix.RTM_DELADDR, 0, a.body()), "cannot delete address %s: %w", a.Prefix, unix.EADDRNOTAVAIL, unix.ENODEV)
 }
 
-// body is struct ifaddrmsg with the address, without duplicate address detection: whoever gives addresses made sure.
+// body is struct ifaddrmsg with the address. Duplicate address detection is off, because allocated addresses are unique.
 func (a Address) body() []byte {
 	b := make([]byte, unix.SizeofIfAddrmsg)
 	b[0], b[1] = family(a.Prefix.Addr()), byte(a.Prefix.Bits())

@@ -175,7 +175,7 @@ func (f *devFlags) member(n int) *serverFlags {
 	return m
 }
 
-// gateway is the host's address on the machines' network; "" where there is none or the network is not valid.
+// gateway is the host's address on the machines' network; "" if there is none or the network is not valid.
 func (f *devFlags) gateway() string {
 	cidr, err := netip.ParsePrefix(f.cidr)
 	if err != nil || f.noLocal {

@@ -20,7 +20,7 @@ type Config struct {
 	Project string
 	// Pipe has the server reached over connections in memory instead of loopback, as in testing/synctest bubbles.
 	Pipe bool
-	// Auth says whether a bearer token, "" where there is none, is good: 0, or the status to refuse it with, 401 or 403.
+	// Auth says whether a bearer token, "" if there is none, is good: 0, or the status to refuse it with, 401 or 403.
 	// Default: all are.
 	Auth func(token string) int
 	// Pending and Running are how long operations are in these states. Default: 5 ms and 15 ms.

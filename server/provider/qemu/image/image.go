@@ -77,7 +77,7 @@ func Size(ctx context.Context, path string) (int64, error) {
 	}
 	var i info
 	if err := json.Unmarshal(out, &i); err != nil {
-		return 0, fmt.Errorf("cannot read what qemu-img says of %s: %w", path, err)
+		return 0, fmt.Errorf("cannot parse the output of qemu-img for %s: %w", path, err)
 	}
 	return i.VirtualSize, nil
 }
@@ -90,7 +90,7 @@ func inspect(ctx context.Context, path, format string) (Image, error) {
 	}
 	var i info
 	if err := json.Unmarshal(out, &i); err != nil {
-		return Image{}, fmt.Errorf("cannot read what qemu-img says of %s: %w", path, err)
+		return Image{}, fmt.Errorf("cannot parse the output of qemu-img for %s: %w", path, err)
 	}
 	if i.Backing != "" || bytes.Contains(i.Format, []byte(`"data-file"`)) {
 		return Image{}, errs.New(errs.Invalid, "the image refers to another file").WithHint("convert it: qemu-img convert -O qcow2 OLD NEW")
