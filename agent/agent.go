@@ -286,7 +286,7 @@ func (a *Agent) setDesired(s *desired.State) {
 	if same && bytes.Equal(old.Revision, s.Revision) && old.Wait == s.Wait {
 		return
 	}
-	s.Secrets, s.Programs, s.HostCertifier = a.secrets.For(s), a.programs.For(s), a.link
+	s.Secrets, s.Programs, s.HostCertifier, s.Initializations = a.secrets.For(s), a.programs.For(s), a.link, a.link
 	a.state.Store(s)
 	if a.config.Parts.Stub != nil {
 		if err := a.config.Parts.Stub.Set(s); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/firewall"
 	"github.com/provisionr/provisionr/agent/resource/group"
 	"github.com/provisionr/provisionr/agent/resource/hosts"
+	"github.com/provisionr/provisionr/agent/resource/hugepages"
 	"github.com/provisionr/provisionr/agent/resource/locale"
 	"github.com/provisionr/provisionr/agent/resource/module"
 	"github.com/provisionr/provisionr/agent/resource/network"
@@ -33,7 +34,7 @@ import (
 func Resources(s *desired.State, h *host.Host) []converge.Resource {
 	var all []converge.Resource
 	for _, kind := range []func(*desired.State, *host.Host) []converge.Resource{
-		hosts.New, resolver.New, proxy.New, ospolicy.New, timezone.New, module.New, sysctl.New, filesystem.New, swap.New,
+		hosts.New, resolver.New, proxy.New, ospolicy.New, timezone.New, module.New, sysctl.New, hugepages.New, filesystem.New, swap.New,
 		repo.New, pkg.New, locale.New, group.New, user.New, download.New, file.New, ntp.New, network.New, sshd.New, firewall.New, vpn.New,
 		service.New,
 	} {

@@ -89,7 +89,7 @@ func (r *reporter) done(report converge.Report) {
 	skew := r.skew()
 	next.Interrupts = interrupted(report.Run)
 	if err := report.Run.Failed(); err != nil {
-		next.Converged, next.Failed, next.Message = false, !errors.Is(err, converge.ErrAudit), clip(err.Error())
+		next.Converged, next.Failed, next.Message = false, !errors.Is(err, converge.ErrAudit) && !errors.Is(err, converge.ErrPending), clip(err.Error())
 	} else if report.Run.Err() != nil {
 		next.Converged, next.Message = false, turnMessage(next.Interrupts)
 	} else if skew.Abs() > maxSkew {

@@ -34,7 +34,7 @@ func turnMessage(interrupts []string) string {
 // kinds are those of the resources that a proof looks at, where some of them may wait for a turn.
 var kinds = map[string][]string{
 	"packages": {"package"}, "files": {"file"}, "users": {"user", "group", "account"}, "downloads": {"download"}, "services": {"service", "daemon"},
-	"network": {"network"}, "filesystems": {"filesystem"}, "locale": {"locale"},
+	"network": {"network"}, "filesystems": {"filesystem"}, "locale": {"locale"}, "startup": {"startup"},
 }
 
 // asBefore mends proofs that are refuted only by what is held back: the machine serves as it did before, and must not be taken out

@@ -68,6 +68,9 @@ func (r *Run) Changed() int {
 var (
 	// ErrAudit is the error of a resource that differs in a plan that only audits.
 	ErrAudit = errors.New("differs; not changed in audit mode")
+	// ErrPending is wrapped by an Apply that has to wait for another machine. It blocks successors like a failure, but is retried
+	// sooner and is not reported as one.
+	ErrPending = errors.New("waiting")
 )
 
 // blockedError is the error of a resource that was skipped because a predecessor failed.
@@ -77,6 +80,9 @@ type blockedError struct {
 }
 
 func (e *blockedError) Error() string {
+	if errors.Is(e.why, ErrPending) {
+		return e.why.Error()
+	}
 	why, _, _ := strings.Cut(e.why.Error(), "\n")
 	return fmt.Sprintf("waits for %s, which failed: %s", e.by, why)
 }

@@ -363,7 +363,7 @@ func (r *Runner) recordRun(p *plan, run *Run, looked []bool) Report {
 		strikes, slow := p.schedule.reschedule(i, o, blocked || o.Waits(), run.Ended), p.schedule.places[i].slow
 		r.mu.Unlock()
 		switch {
-		case blocked:
+		case blocked, errors.Is(o.Err, ErrPending):
 			continue
 		case o.Waits():
 			if reason := o.Err.Error(); p.failed[i] != reason {

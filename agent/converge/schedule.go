@@ -8,6 +8,8 @@ import (
 const (
 	// settleTime delays a check after an event, so that a burst, such as an editor's save, causes only one.
 	settleTime = 100 * time.Millisecond
+	// pendingRetry is the interval at which a resource that waits for another machine is checked.
+	pendingRetry = 500 * time.Millisecond
 	// A resource that drifts within fightWindow of a repair may be contested by another program. After fightStrikes such repairs,
 	// checks are delayed by fightFirst, doubling up to fightLast.
 	fightWindow  = 30 * time.Second
@@ -129,6 +131,8 @@ func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) (s
 		p.touched, p.retry, p.wait = time.Time{}, time.Time{}, 0
 	case errors.Is(o.Err, ErrAudit):
 		p.retry, p.wait = time.Time{}, 0
+	case errors.Is(o.Err, ErrPending):
+		p.retry, p.wait = now.Add(pendingRetry), 0
 	case o.Err != nil:
 		p.wait = min(max(2*p.wait, s.first), s.last)
 		p.retry = now.Add(p.wait)

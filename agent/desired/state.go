@@ -5,6 +5,7 @@ package desired
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -34,6 +35,14 @@ type State struct {
 	HostCertifier HostCertifier
 	// Programs downloads helper programs, such as user-space WireGuard. It may be nil.
 	Programs Programs
+	// Initializations decides which machine initializes a service. It is nil where there is none to ask.
+	Initializations Initializations
+}
+
+// Initializations is the cluster's record of the services that were initialized once for a pool.
+type Initializations interface {
+	// Initialize returns nil once the claim or the completion is committed.
+	Initialize(context.Context, *agentv1.InitializeRequest) error
 }
 
 // Secrets answers values of secrets by name, as the state refers to them.
@@ -65,4 +74,9 @@ func (s *State) Peers() []*agentv1.Member {
 		}
 	}
 	return peers
+}
+
+// HasStartup reports whether any service waits for a port or is initialized.
+func (s *State) HasStartup() bool {
+	return slices.ContainsFunc(s.Pool.GetServices(), func(u *agentv1.Service) bool { return len(u.WaitFor) > 0 || u.Initialize != nil })
 }

@@ -1,7 +1,6 @@
 package desired
 
 import (
-	"crypto/sha256"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -18,7 +17,7 @@ func (s *State) validateDownloads() error {
 			return invalid("download path %q", d.Path)
 		case taken[d.Path]:
 			return invalid("path %s comes twice", d.Path)
-		case len(d.Urls) == 0 || len(d.Sha256) != sha256.Size:
+		case len(d.Urls) == 0 || !DigestOf(d).Valid():
 			return invalid("download %s has no address or no hash", d.Path)
 		case d.Mode > 0o7777 || d.Strip > 16:
 			return invalid("mode %o or strip %d of download %s", d.Mode, d.Strip, d.Path)
@@ -45,6 +44,9 @@ func (s *State) validateServices() error {
 				return invalid("path %q that service %s depends on", p, u.Name)
 			}
 		}
+		if i := u.Initialize; i != nil && (len(i.Command) == 0 || !isPath(i.Creates) || i.User != "" && !isOwner(i.User)) {
+			return invalid("initializer of service %s", u.Name)
+		}
 		if !isText(u.GetContent()) || !isText(u.GetOverride()) {
 			return invalid("content of service %s", u.Name)
 		}
@@ -53,6 +55,9 @@ func (s *State) validateServices() error {
 }
 
 func (s *State) validateKernel() error {
+	if mode := s.Pool.TransparentHugePages; !slices.Contains([]string{"", "always", "madvise", "never"}, mode) {
+		return invalid("mode %q of transparent huge pages", mode)
+	}
 	for key, value := range s.Pool.Sysctl {
 		// A key becomes a path below /proc/sys.
 		if !isSysctl(key) || value == "" || !isPrintable(value) ||

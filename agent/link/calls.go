@@ -57,6 +57,12 @@ func (l *Link) CertifyHost(ctx context.Context, keys []string) (certs []string, 
 	return r.Certificates, r.RenewAt.AsTime(), nil
 }
 
+// Initialize implements desired.Initializations.
+func (l *Link) Initialize(ctx context.Context, request *agentv1.InitializeRequest) error {
+	_, err := call(ctx, l, agentv1.AgentServiceClient.Initialize, request)
+	return err
+}
+
 // Fetch streams a program: next returns io.EOF at its end.
 func (l *Link) Fetch(ctx context.Context, request *agentv1.FetchRequest) (next func() (*agentv1.FetchResponse, error), err error) {
 	c, err := l.current()

@@ -65,6 +65,8 @@ func (p *Prover) asked(s *desired.State, run outcomes) []proof {
 	kind(networking(pool), "network", "network", func() verdict { return p.network(s) })
 	kind(s.Machine.GetVpn() != nil, "vpn", "vpn", func() verdict { return p.vpn(s) })
 	kind(hasPolicy(pool.GetOsPolicy()), "ospolicy", "ospolicy", func() verdict { return p.osPolicy(s) })
+	kind(pool.GetTransparentHugePages() != "", "hugepages", "hugepages", func() verdict { return p.hugePages(repairs, pool.GetTransparentHugePages()) })
+	kind(s.HasStartup(), "startup", "startup", func() verdict { return nothing })
 	add(pool.GetFirewall().GetEnabled() && len(pool.GetFirewall().GetEgress()) > 0, "firewall.egress", func(ctx context.Context) verdict {
 		return p.egress(ctx, s, run)
 	})

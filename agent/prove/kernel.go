@@ -310,3 +310,17 @@ func (p *Prover) osPolicy(s *desired.State) verdict {
 	}
 	return mismatch(expected, wrong, "a reboot may be needed: provisionr reboot")
 }
+
+// hugePages proves that transparent huge pages are in one of the given modes.
+func (p *Prover) hugePages(remedy string, modes ...string) verdict {
+	expected := "transparent huge pages: " + strings.Join(modes, " or ")
+	content, err := p.host.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
+	if err != nil {
+		return unprovable(expected, "the kernel does not show the mode", "see whether /sys is mounted")
+	}
+	mode := between(string(content), "[", "]")
+	if !slices.Contains(modes, mode) {
+		return failed(expected, mode, remedy)
+	}
+	return proven(expected, mode)
+}

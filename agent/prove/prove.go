@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// Timeout bounds a set of proofs, excluding the wait for sshd's banner.
+	// Timeout bounds a set of proofs, excluding the wait for sshd's banner and the proofs of a Hadoop installation.
 	Timeout = 2 * time.Second
 	// probeTimeout bounds one connection.
 	probeTimeout = time.Second
@@ -121,7 +121,7 @@ func (p *Prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	defer cancel()
 	run, join := p.checked(ctx)
 	defer join()
-	return runProofs(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.always(whole, s, run), p.asked(s, run), p.hadoop(s))))
+	return runProofs(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.always(whole, s, run), p.asked(s, run), p.hadoop(s), p.hadoopInstallation(whole, s))))
 }
 
 // Peers proves what only this machine can prove about others of its pool: in order of slots, peer.dns before peer.firewall

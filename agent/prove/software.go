@@ -3,7 +3,6 @@ package prove
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -206,7 +205,9 @@ func (p *Prover) downloads(wanted []*agentv1.Download) verdict {
 			wrong = append(wrong, d.Path+" is no file")
 		case !d.Extract && info.Size() <= maxHashed:
 			content, err := p.host.ReadFile(d.Path)
-			if sum := sha256.Sum256(content); err != nil || !bytes.Equal(sum[:], d.Sha256) {
+			sum := desired.DigestOf(d).NewHash()
+			sum.Write(content)
+			if err != nil || !bytes.Equal(sum.Sum(nil), desired.DigestOf(d)) {
 				wrong = append(wrong, d.Path+" has another hash")
 			}
 		}

@@ -55,6 +55,8 @@ func questions(s *desired.State) []question {
 		{network.GetMtu() > 0 || len(network.GetAddresses())+len(network.GetRoutes()) > 0, question{"network", []string{"network"}}},
 		{s.Machine.GetVpn() != nil, question{"vpn", []string{"vpn"}}},
 		{policy.GetUnattendedUpgrades() != "" || policy.GetSelinux() != "" || policy.GetApparmor() != "", question{"ospolicy", []string{"ospolicy"}}},
+		{pool.GetTransparentHugePages() != "", question{"hugepages", nil}},
+		{s.HasStartup(), question{"startup", nil}},
 		{pool.GetFirewall().GetEnabled() && len(pool.GetFirewall().GetEgress()) > 0, question{"firewall.egress", []string{"firewall"}}},
 	} {
 		if one.wanted {
@@ -63,6 +65,11 @@ func questions(s *desired.State) []question {
 	}
 	if slices.Contains(pool.GetProfiles(), "hadoop") {
 		for _, what := range []string{"fqdn", "address", "ptr", "getent", "loopback", "clock"} {
+			list = append(list, question{"hadoop." + what, nil})
+		}
+	}
+	if pool.GetHadoopConfig() != "" {
+		for _, what := range []string{"java", "namenode", "limits", "disk", "ports", "exposure", "hugepages", "swappiness"} {
 			list = append(list, question{"hadoop." + what, nil})
 		}
 	}

@@ -80,6 +80,9 @@ func checkFiles(d *document, pool string, spec *provisionrv1.PoolSpec) {
 		}
 		if f.Template != nil {
 			checkTemplate(d, join(p, "template"), f.GetTemplate(), data)
+			for _, name := range tmpl.Pools(f.GetTemplate()) {
+				checkLabel(d, join(p, "template"), name, "pool")
+			}
 			for _, name := range tmpl.Secrets(f.GetTemplate()) {
 				checkLabel(d, join(p, "template"), name, "secret")
 			}
@@ -104,6 +107,7 @@ func managedPaths() map[string]string {
 		"/etc/machine-id":         "each machine generates its own",
 		"/etc/ssh/sshd_config.d/10-provisionr.conf":    "declare settings in spec.ssh.settings",
 		"/etc/systemd/system/provisionr-agent.service": "the agent needs it: use another path",
+		"/etc/tmpfiles.d/provisionr-hugepages.conf":    "set spec.transparentHugePages",
 		"/usr/sbin/policy-rc.d":                        "the agent needs it: use another path",
 	}
 }
@@ -145,6 +149,11 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 		unit := "/etc/systemd/system/" + UnitName(s.Name)
 		if s.Content != nil && file == unit || s.Override != nil && path.Dir(file) == unit+".d" || s.Masked && file == unit {
 			d.complain(where, "remove it", "%s is generated for service %s", file, s.Name)
+		}
+	}
+	for _, u := range spec.Users {
+		if len(u.Limits) > 0 && file == LimitsFile(u.Name) {
+			d.complain(where, "remove it", "%s is generated from the limits of account %s", file, u.Name)
 		}
 	}
 	for _, also := range []struct {

@@ -87,6 +87,9 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 	no := func(path, what string) {
 		d.complain(path, "remove it, or use another provider", "a provider of kind %s does not support %s", kind, what)
 	}
+	if rules.sharedKernel && spec.GetSkipInContainers() {
+		spec = forContainers(spec)
+	}
 	h := spec.GetHardware()
 	if len(h.GetTypes()) > 0 && !rules.types {
 		no("spec.hardware.types", "machine types")
@@ -137,6 +140,7 @@ func hostGlobal(d *document, spec *provisionrv1.PoolSpec, kind string) {
 		shared(!strings.HasPrefix(sysctlPath(name), "net/"), under("spec.sysctl", name), "this kernel parameter")
 	}
 	shared(len(spec.GetModules()) > 0, "spec.modules", "the kernel's modules")
+	shared(spec.GetTransparentHugePages() != "", "spec.transparentHugePages", "this kernel setting")
 	shared(spec.GetSwap() != nil, "spec.swap", "swap")
 	shared(len(spec.GetFilesystems()) > 0, "spec.filesystems", "the disks")
 	shared(spec.GetOsPolicy().GetSelinux() != "", "spec.osPolicy.selinux", "SELinux")

@@ -19,6 +19,8 @@ func Assumptions() []string {
 		"repositories", "downloads", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "network", "resolver", "ospolicy",
 		"firewall.egress", "vpn", "peer.dns", "peer.firewall", "vpn.peer",
 		"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock",
+		"hadoop.java", "hadoop.namenode", "hadoop.limits", "hadoop.disk", "hadoop.ports", "hadoop.exposure", "hadoop.hugepages", "hadoop.swappiness",
+		"hugepages", "startup",
 	}
 }
 
@@ -33,6 +35,12 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	}
 	if spec.MinSize != nil && spec.GetMinSize() > maxSize(spec) {
 		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), spec.Size)
+	}
+	if spec.Extends != "" {
+		d.complain("spec.extends", "name a pool that comes earlier in the same file", "cannot inherit from %s", show(spec.Extends))
+	}
+	if least := spec.GetSafety().GetKeepAtLeast(); least > maxSize(spec) {
+		d.complain("spec.size", "lower safety.keepAtLeast only if the data fits on fewer machines", "is %d, but safety.keepAtLeast is %d", spec.Size, least)
 	}
 	if spec.KeepSize && spec.Size > 0 {
 		d.complain("spec.size", "remove one of them", "cannot be combined with keepSize")
@@ -49,6 +57,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkPaths(d, spec)
 	checkGroups(d, spec)
 	checkUsers(d, spec.Users)
+	checkLimits(d, spec.Users)
 	checkSSH(d, spec.Ssh)
 	for i, s := range spec.GetNtp().GetServers() {
 		if !isHost(s) {
@@ -66,6 +75,12 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkNetworking(d, spec)
 	checkRollout(d, spec.Rollout)
 	checkChecks(d, spec.Checks)
+	if dir := spec.GetVerify().GetHadoopConfig(); dir != "" {
+		checkAbsolute(d, "spec.verify.hadoopConfig", dir)
+		if !slices.Contains(spec.Verify.Profiles, "hadoop") {
+			d.complain("spec.verify.hadoopConfig", "add profiles: [hadoop]", "requires the hadoop profile")
+		}
+	}
 	for i, a := range spec.GetVerify().GetUnprovable() {
 		if !slices.Contains(Assumptions(), a) {
 			hint := near(a, Assumptions())

@@ -45,11 +45,13 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 			d.complain(join(p, "name"), "", "the agent cannot be managed as a pool service")
 		}
 		checkUnit(d, p, s)
+		checkStartup(d, p, s, spec)
 		d.unique(join(p, "restartOn"), len(s.RestartOn), func(j int) (string, string) { return "", s.RestartOn[j] })
 		for j, file := range s.RestartOn {
 			within := strings.TrimSuffix(file, "/") + "/"
 			switch {
 			case followed(file), slices.ContainsFunc(files, func(f string) bool { return strings.HasPrefix(f, within) && followed(f) }):
+			case slices.ContainsFunc(spec.Downloads, func(v *provisionrv1.Download) bool { return v.Path == file }):
 			case unfollowed[file] != "":
 				d.complain(at(join(p, "restartOn"), j), "name the files that the service reads", "%s %s", show(file), unfollowed[file])
 			default:

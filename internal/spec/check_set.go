@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -76,6 +77,16 @@ func (s *set) references(d *document) {
 		refer("Zone", spec.GetZone(), "spec.zone")
 		refer("Network", spec.GetNetwork(), "spec.network")
 		refer("Vpn", spec.GetVpn().GetName(), "spec.vpn.name")
+		for i, service := range spec.GetServices() {
+			for j, w := range service.WaitFor {
+				refer("Pool", w.Pool, at(at("spec.services", i)+".waitFor", j)+".pool")
+			}
+		}
+		for i, f := range spec.GetFiles() {
+			for _, name := range tmpl.Pools(f.GetTemplate()) {
+				refer("Pool", name, at("spec.files", i)+".template")
+			}
+		}
 		firewallEnds(spec.GetFirewall(), func(end, path string) {
 			kind, name, _ := strings.Cut(end, ":")
 			switch kind {

@@ -73,6 +73,12 @@ func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
 		for j, url := range v.Urls {
 			checkLine(d, at(join(p, "urls"), j), url)
 		}
+		switch {
+		case v.Sha256 == "" && v.Sha512 == "" && !d.misspelt[p] && !d.hasProblem(join(p, "sha512")):
+			d.complain(join(p, "sha256"), sha256Hint+"; or set sha512", "is missing")
+		case v.Sha256 != "" && v.Sha512 != "":
+			d.complain(join(p, "sha512"), "remove one of them", "cannot be combined with sha256")
+		}
 		if v.Strip > 0 && !v.Extract {
 			d.complain(join(p, "strip"), "add extract: true", "applies only to extracted archives")
 		}

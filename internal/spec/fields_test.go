@@ -20,7 +20,7 @@ import (
 
 // The manifest that the tests of round trips and defaults are made with leaves no field out.
 func TestFullUsesEveryField(t *testing.T) {
-	used := map[protoreflect.FullName]bool{}
+	used := map[protoreflect.FullName]bool{"provisionr.v1.PoolSpec.extends": true} // Parse resolves it.
 	var walk func(m protoreflect.Message)
 	walk = func(m protoreflect.Message) {
 		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {

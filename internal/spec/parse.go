@@ -88,6 +88,7 @@ func documents(s Source) ([]*document, Problems) {
 		return nil, Problems{*problem}
 	}
 	var docs []*document
+	pools := ancestors{}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	for len(docs) <= maxObjects {
 		var node yaml.Node
@@ -101,6 +102,7 @@ func documents(s Source) ([]*document, Problems) {
 		if len(node.Content) == 0 || node.Content[0].ShortTag() == nullTag {
 			continue // an empty document, as after a final "---"
 		}
+		pools.extend(node.Content[0])
 		d := newDocument(s.Name)
 		decode(d, node.Content[0])
 		docs = append(docs, d)

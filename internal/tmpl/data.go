@@ -10,6 +10,8 @@ type Data struct {
 	Vars map[string]string
 	// Secret answers the function secret; a template cannot see it otherwise. Nil means that there are no secrets to have.
 	Secret func(name string) (string, error)
+	// Members answers the function members. Nil makes calling it an error.
+	Members func(pool string) []Member
 }
 
 // visible is the part of Data that templates see as their dot.
@@ -61,7 +63,8 @@ const maxSample = 64
 func Sample(pool, domain string, size int, vars map[string]string) Data {
 	d := Data{
 		Pool: Pool{Name: pool, Domain: domain}, Vars: vars,
-		Secret: func(name string) (string, error) { return "value of " + name, nil },
+		Secret:  func(name string) (string, error) { return "value of " + name, nil },
+		Members: func(other string) []Member { return Sample(other, domain, maxSample, nil).Pool.Members },
 	}
 	for i := 1; i <= max(1, min(size, maxSample)); i++ {
 		name := fmt.Sprintf("%s-%d", pool, i)

@@ -12,5 +12,6 @@
 //	join LIST SEPARATOR   the list's elements with the separator between them; LIST may also be .Pool.Members (their names)
 //	upper S, lower S      S in upper or lower case
 //	secret "NAME"         the value of the secret; the name must be a literal, so that references are known before rendering
+//	members "POOL"        the slots of another pool, like .Pool.Members; the name must be a literal
 //	quote S               S in double quotes with Go escapes, which JSON, YAML and most configuration files understand
 package tmpl

@@ -30,6 +30,8 @@ type budget struct {
 	// secret looks up a secret's value. told is set once one was returned, after which errors must be redacted.
 	secret func(name string) (string, error)
 	told   bool
+	// members is Data.Members.
+	members func(pool string) []Member
 }
 
 func (b *budget) step() (string, error) {
@@ -72,7 +74,7 @@ func (b *budget) funcs() template.FuncMap {
 		"upper":  one(strings.ToUpper),
 		"lower":  one(strings.ToLower),
 		"quote":  one(strconv.Quote),
-		"printf": b.printf, secretFunc: b.reveal,
+		"printf": b.printf, secretFunc: b.reveal, membersFunc: b.listMembers,
 		"print": many(fmt.Sprint), "println": many(fmt.Sprintln),
 		"html": many(template.HTMLEscaper), "js": many(template.JSEscaper), "urlquery": many(template.URLQueryEscaper),
 	}

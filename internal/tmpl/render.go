@@ -39,7 +39,7 @@ func (e *Error) Error() string {
 
 // Render executes the template over data. Its errors are *Error.
 func Render(text string, data Data) ([]byte, error) {
-	b := &budget{steps: maxSteps, work: maxWork, secret: data.Secret}
+	b := &budget{steps: maxSteps, work: maxWork, secret: data.Secret, members: data.Members}
 	return b.render(text, visible{data.Machine, data.Pool, data.Vars}, nil)
 }
 
@@ -57,8 +57,10 @@ func (b *budget) render(text string, dot any, more template.FuncMap) ([]byte, er
 	if err != nil {
 		return nil, positioned(err)
 	}
-	if _, err := referred(t); err != nil {
-		return nil, err
+	for _, function := range []string{secretFunc, membersFunc} {
+		if _, err := referred(t, function); err != nil {
+			return nil, err
+		}
 	}
 	if err := b.meter(t); err != nil {
 		return nil, err

@@ -20,15 +20,18 @@ var (
 
 // Secrets returns the names of the secrets that a template refers to, in whatever branch, sorted. A text that is no
 // template refers to none.
-func Secrets(text string) []string {
-	if !strings.Contains(text, secretFunc) {
+func Secrets(text string) []string { return references(text, secretFunc) }
+
+// references returns the sorted arguments of all calls of a function.
+func references(text, function string) []string {
+	if !strings.Contains(text, function) {
 		return nil // most templates: parsing costs more than looking
 	}
 	t, err := template.New(name).Funcs((&budget{}).funcs()).Parse(text)
 	if err != nil {
 		return nil
 	}
-	names, err := referred(t)
+	names, err := referred(t, function)
 	if err != nil {
 		return nil
 	}
@@ -68,9 +71,9 @@ func (b *budget) discreet(err *Error) *Error {
 	return err
 }
 
-// referred returns the names in all calls of secret, and refuses calls whose argument is no literal: nobody could tell
+// referred returns the names in all calls of a function, and refuses calls whose argument is no literal: nobody could tell
 // beforehand what such a template needs.
-func referred(t *template.Template) ([]string, error) {
+func referred(t *template.Template, function string) ([]string, error) {
 	names := map[string]bool{}
 	var bad *Error
 	for _, defined := range t.Templates() {
@@ -81,9 +84,9 @@ func referred(t *template.Template) ([]string, error) {
 			var called bool
 			for i, arg := range c.Args {
 				id, ok := arg.(*parse.IdentifierNode)
-				called = called || ok && id.Ident == secretFunc && i == 0
-				if ok && id.Ident == secretFunc && i > 0 && bad == nil {
-					bad = misuse(defined.Tree, c)
+				called = called || ok && id.Ident == function && i == 0
+				if ok && id.Ident == function && i > 0 && bad == nil {
+					bad = misuse(defined.Tree, c, function)
 				}
 			}
 			if !called {
@@ -97,7 +100,7 @@ func referred(t *template.Template) ([]string, error) {
 			case literal != nil:
 				names[literal.Text] = true
 			case bad == nil:
-				bad = misuse(defined.Tree, c)
+				bad = misuse(defined.Tree, c, function)
 			}
 		})
 	}
@@ -107,9 +110,10 @@ func referred(t *template.Template) ([]string, error) {
 	return slices.Sorted(maps.Keys(names)), nil
 }
 
-func misuse(tree *parse.Tree, n parse.Node) *Error {
+func misuse(tree *parse.Tree, n parse.Node, function string) *Error {
+	example := map[string]string{secretFunc: `secret "db-password"`, membersFunc: `members "db"`}[function]
 	where, context := tree.ErrorContext(n)
-	err := positioned(errors.New("template: " + where + ": <" + context + ">: secret takes one name in quotes, as secret \"db-password\""))
+	err := positioned(errors.New("template: " + where + ": <" + context + ">: " + function + " takes one name in quotes, as " + example))
 	return err
 }
 

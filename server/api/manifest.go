@@ -110,7 +110,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 			m.Uid, m.Generation, m.Created, m.Deleted = "", 0, nil, nil
 		}
 		if p := o.GetPool(); p != nil {
-			p.Status, p.Rollout = nil, nil
+			p.Status, p.Rollout, p.Initializations = nil, nil, nil
 		}
 		if n := o.GetNetwork(); n != nil {
 			n.Written = nil
@@ -140,7 +140,7 @@ func admit(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisi
 	if err := own(snapshot, objects); err != nil {
 		return nil, err
 	}
-	objects, err := withSizes(snapshot, objects)
+	objects, err := withSizes(snapshot, spec.FitContainers(objects, snapshot.Provider))
 	if err != nil {
 		return nil, err
 	}

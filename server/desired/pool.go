@@ -64,6 +64,7 @@ func poolComponent(p *provisionrv1.Pool, cidr string, poolsOf func(role string) 
 			Certificates: !spec.GetSsh().GetCertificatesDisabled(),
 		},
 		Profiles: slices.Clone(spec.GetVerify().GetProfiles()), Checks: change.Questions(spec.GetChecks()),
+		HadoopConfig: spec.GetVerify().GetHadoopConfig(),
 	}
 	if offset := spec.GetNtp().GetMaxOffset(); offset != nil {
 		c.MaxClockOffset = durationpb.New(offset.AsDuration())
@@ -89,6 +90,9 @@ func poolComponent(p *provisionrv1.Pool, cidr string, poolsOf func(role string) 
 	}
 	for _, s := range spec.GetServices() {
 		c.Services = append(c.Services, serviceOf(s, spec.GetFiles()))
+	}
+	for _, u := range spec.GetUsers() {
+		addLimits(c, u)
 	}
 	systemOf(c, spec)
 	return c, nil
@@ -120,8 +124,12 @@ func downloadsOf(downloads []*provisionrv1.Download) ([]*agentv1.Download, error
 		if err != nil {
 			return nil, errs.New(errs.Invalid, "sha256 of download %s is not hexadecimal", d.GetPath())
 		}
+		sum512, err := hex.DecodeString(d.GetSha512())
+		if err != nil {
+			return nil, errs.New(errs.Invalid, "sha512 of download %s is not hexadecimal", d.GetPath())
+		}
 		out = append(out, &agentv1.Download{
-			Path: d.GetPath(), Urls: d.GetUrls(), Sha256: sum, Mode: mode, Extract: d.GetExtract(), Strip: d.GetStrip(),
+			Path: d.GetPath(), Urls: d.GetUrls(), Sha256: sum, Sha512: sum512, Mode: mode, Extract: d.GetExtract(), Strip: d.GetStrip(),
 			Owner: cmp.Or(d.GetOwner(), defaultOwner), Group: cmp.Or(d.GetGroup(), defaultOwner),
 		})
 	}
@@ -181,6 +189,7 @@ func serviceOf(s *provisionrv1.Service, files []*provisionrv1.File) *agentv1.Ser
 	if !slices.ContainsFunc(unitSuffixes, func(suffix string) bool { return strings.HasSuffix(c.Name, suffix) }) {
 		c.Name += ".service"
 	}
+	addStartup(c, s)
 	c.Enabled = c.Running
 	if s.Enabled != nil {
 		c.Enabled = s.GetEnabled() && !s.GetMasked()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -115,7 +116,7 @@ func (v *view) poolsOf(role string) []string {
 	return v.roles[role]
 }
 
-// membersOf returns the pools whose members a component's firewall speaks of, its own among them.
+// membersOf returns the pools whose members a component's firewall, services and templates refer to, its own among them.
 func membersOf(c *agentv1.PoolComponent) []string {
 	members := []string{c.GetName()}
 	for _, rule := range slices.Concat(c.GetFirewall().GetRules(), c.GetFirewall().GetEgress()) {
@@ -125,6 +126,14 @@ func membersOf(c *agentv1.PoolComponent) []string {
 				members = append(members, slot[:i])
 			}
 		}
+	}
+	for _, s := range c.GetServices() {
+		for _, w := range s.GetWaitFor() {
+			members = append(members, w.GetPool())
+		}
+	}
+	for _, f := range c.GetFiles() {
+		members = append(members, tmpl.Pools(f.GetTemplate())...)
 	}
 	slices.Sort(members)
 	return slices.Compact(members)

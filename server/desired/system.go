@@ -21,6 +21,7 @@ const (
 // systemOf maps what belongs to the operating system: the kernel, the locale, disks, the network, updates.
 func systemOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) {
 	c.Sysctl, c.Timezone, c.Locale = maps.Clone(spec.GetSysctl()), spec.GetTimezone(), spec.GetLocale()
+	c.TransparentHugePages = spec.GetTransparentHugePages()
 	for _, m := range spec.GetModules() {
 		c.Modules = append(c.Modules, &agentv1.KernelModule{Name: m.GetName(), Options: m.GetOptions(), Absent: m.GetAbsent()})
 	}

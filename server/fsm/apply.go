@@ -134,6 +134,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.replaceMachine(kind.ReplaceMachine)
 	case *raftlogv1.Command_RemoveMachine:
 		return a.removeMachine(kind.RemoveMachine)
+	case *raftlogv1.Command_InitializeService:
+		return a.initializeService(kind.InitializeService)
 	case *raftlogv1.Command_Revoke:
 		return a.revoke(kind.Revoke.GetRevocation())
 	case *raftlogv1.Command_StartRun:

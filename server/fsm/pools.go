@@ -39,6 +39,10 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	if size > MaxPoolSize {
 		return errs.New(errs.Invalid, "pool %s has size %d: the limit is %d", name, size, MaxPoolSize)
 	}
+	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); size < least && size < present.GetSpec().GetSize() {
+		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, size, least).
+			WithHint("fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast")
+	}
 	if len(slotName(name, max(1, size))) > maxName {
 		return errs.New(errs.Invalid, "the name %s is too long for a pool of %d machines", name, size).
 			WithHint("machine names are the pool's and a number, together at most %d characters", maxName)
@@ -60,6 +64,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		}
 		a.releaseNames(present, pool)
 	}
+	pool.Initializations = present.GetInitializations()
 	a.roll(present, pool, leaver)
 	a.Put(pool)
 	for n := range a.PoolNames(pool) {

@@ -128,6 +128,7 @@ func (a *applier) rolling(name string, generation uint64) (*provisionrv1.Pool, *
 	}
 	return &provisionrv1.Pool{
 		ApiVersion: present.GetApiVersion(), Kind: present.GetKind(), Metadata: m, Spec: present.GetSpec(), Rollout: r,
+		Initializations: present.GetInitializations(),
 	}, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -25,6 +26,8 @@ const (
 	defaultLeaveWithin = 5 * time.Minute
 	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
 	maxLeaveOutput = 255
+
+	mustDrainHint = "; it stays until its workflow has succeeded (`provisionr workflow runs`), or until `provisionr delete machine`"
 )
 
 // needsDrain reports whether a pool's machines drain before they stop: it has shared names, or a beforeLeaving command or workflow.
@@ -40,6 +43,9 @@ func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, 
 	if m.GetStatus().GetPhase() == ready && (b.needsDrain(p) || p.hasTurns && b.needsReconfiguration(m)) {
 		to = draining
 	}
+	if phase := m.GetStatus().GetPhase(); b.pool.GetSpec().GetRollout().GetMustDrain() && b.needsDrain(p) && (phase == ready || phase == degraded) {
+		to, why = draining, why+mustDrainHint // A degraded machine has data too.
+	}
 	set := setPhase(m, to, why, time.Time{})
 	set.InTurn = inTurn && p.hasTurns
 	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
@@ -48,7 +54,7 @@ func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, 
 // drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(b *budget, m *provisionrv1.Machine) {
 	if p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()) && (!b.needsReconfiguration(m) || b.allUpToDate(p)) {
-		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
+		p.move(m, terminating, strings.TrimSuffix(m.GetStatus().GetReason(), mustDrainHint), time.Time{})
 	}
 }
 
@@ -75,7 +81,7 @@ func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (
 		return false, false
 	}
 	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
-	if m.GetStatus().GetPhase() == draining && !p.due(forgotten.Add(leaveWithin(policy))) {
+	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(forgotten.Add(leaveWithin(policy)))) {
 		for _, workflow := range p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName()) {
 			if p.Snapshot.RunWithKey(workflow, state.LeavingKey(id, since)).GetState() != runstate.Succeeded {
 				return false, false

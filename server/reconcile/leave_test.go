@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -71,6 +72,26 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 				t.Errorf("planned %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestMustDrain(t *testing.T) {
+	now := epoch.Add(time.Hour)
+	plan := func(phase provisionrv1.Phase, run string) string {
+		s := newTurnScene(0, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true} })
+		s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}}})
+		s.tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: run, Key: state.LeavingKey("m-web-1", epoch), Ended: timestamppb.New(now)})
+		s.machine(1, phase, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration, m.Status.Since = 1, timestamppb.New(epoch) })
+		return strings.Join(s.plan(t, now), "\n")
+	}
+	if got := plan(provisionrv1.Phase_PHASE_DEGRADED, "failed"); !strings.Contains(got, "to draining") {
+		t.Errorf("a degraded machine: %q", got)
+	}
+	if got := plan(provisionrv1.Phase_PHASE_DRAINING, "failed"); got != "" {
+		t.Errorf("long after leaveWithin: %q", got)
+	}
+	if got := plan(provisionrv1.Phase_PHASE_DRAINING, "succeeded"); !strings.Contains(got, "to terminating") {
+		t.Errorf("after its workflow: %q", got)
 	}
 }
 

@@ -116,6 +116,7 @@ func (p *planner) brought(pool *provisionrv1.Pool, m *provisionrv1.Machine, proo
 var extras = [...]string{
 	"repositories", "downloads", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "network", "vpn", "ospolicy", "firewall.egress",
 	"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock",
+	"hadoop.java", "hugepages", "startup",
 }
 
 // extraSet has a bit for each of extras: pools are judged by the thousand.
@@ -159,6 +160,9 @@ func asked(spec *provisionrv1.PoolSpec) extraSet {
 	e.add(len(spec.GetFirewall().GetEgress()) > 0 && !spec.GetFirewall().GetDisabled(), "firewall.egress")
 	e.add(slices.Contains(spec.GetVerify().GetProfiles(), "hadoop"),
 		"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock")
+	e.add(spec.GetVerify().GetHadoopConfig() != "", "hadoop.java")
+	e.add(spec.GetTransparentHugePages() != "", "hugepages")
+	e.add(slices.ContainsFunc(spec.GetServices(), func(s *provisionrv1.Service) bool { return len(s.GetWaitFor()) > 0 || s.GetInitialize() != nil }), "startup")
 	return e
 }
 

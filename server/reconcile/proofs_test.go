@@ -15,7 +15,8 @@ func TestAsked(t *testing.T) {
 		Repositories: []*provisionrv1.Repository{{}}, Downloads: []*provisionrv1.Download{{}}, Sysctl: map[string]string{"a": "b"},
 		Modules: []*provisionrv1.KernelModule{{}}, Timezone: "UTC", Locale: "C", Swap: &provisionrv1.Swap{}, Filesystems: []*provisionrv1.Filesystem{{}},
 		Networking: &provisionrv1.Networking{Mtu: 1400}, Vpn: &provisionrv1.PoolVpn{}, OsPolicy: &provisionrv1.OsPolicy{Selinux: "disabled"},
-		Firewall: &provisionrv1.Firewall{Egress: []*provisionrv1.EgressRule{{}}}, Verify: &provisionrv1.VerifyPolicy{Profiles: []string{"hadoop"}},
+		Firewall: &provisionrv1.Firewall{Egress: []*provisionrv1.EgressRule{{}}}, Verify: &provisionrv1.VerifyPolicy{Profiles: []string{"hadoop"}, HadoopConfig: "/etc/hadoop"},
+		TransparentHugePages: "never", Services: []*provisionrv1.Service{{Initialize: &provisionrv1.ServiceInitializer{}}},
 	})
 	for _, name := range extras {
 		before := all

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -131,6 +132,13 @@ func (c childRun) start(ctx context.Context, x *executor) error {
 	parent := x.run.GetMetadata().GetName()
 	if len(slices.Collect(lineage(s, parent))) >= maxNesting {
 		return errs.New(errs.Exhausted, "cannot run workflow %s: workflows nest at most %d deep", c.workflow, maxNesting)
+	}
+	// A built-in workflow is installed when it is first called.
+	if manifest, err := workflows.Read(c.workflow); err == nil && s.Workflow(c.workflow) == nil {
+		if _, err := x.Actor.Apply(ctx, x.caller(), x.key+".install", string(manifest)); err != nil {
+			return err
+		}
+		s = x.Store.Read()
 	}
 	start, err := Prepare(s, c.workflow, c.parameters, x.caller())
 	if err != nil {

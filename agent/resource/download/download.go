@@ -2,7 +2,6 @@ package download
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -65,6 +64,8 @@ func (d *download) After() []string {
 func (d *download) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: d.want.Path}}
 }
+
+func (d *download) digest() desired.Digest { return desired.DigestOf(d.want) }
 
 func (d *download) mode() fs.FileMode {
 	if d.want.Mode == 0 {
@@ -144,8 +145,8 @@ func (d *download) compare() (string, error) {
 		return d.want.Path + ": another kind of file\n" + d.missing(), nil
 	case n == nil && d.want.Extract:
 		return d.missing(), nil
-	case n != nil && d.want.Extract && (n.Sha256 != hex.EncodeToString(d.want.Sha256) || n.Strip != d.want.Strip || !n.Tree):
-		return fmt.Sprintf("%s:\n-sha256 %s\n+sha256 %x", d.want.Path, n.Sha256, d.want.Sha256), nil
+	case n != nil && d.want.Extract && (n.Sha256 != d.digest().Hex() || n.Strip != d.want.Strip || !n.Tree):
+		return fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(n.Sha256), desired.Labeled(d.digest().Hex())), nil
 	}
 	return d.compareContent(dir, base, n, own)
 }
@@ -155,7 +156,7 @@ func (d *download) missing() string {
 	if d.want.Extract {
 		what = d.want.Path + "/: missing"
 	}
-	return fmt.Sprintf("%s\n+sha256 %x", what, d.want.Sha256)
+	return fmt.Sprintf("%s\n+%s", what, desired.Labeled(d.digest().Hex()))
 }
 
 func isEmpty(dir *os.Root, base string) (bool, error) {
@@ -174,7 +175,7 @@ func (d *download) Interrupts(ctx context.Context) (string, error) {
 	d.mu.Lock()
 	n, err := d.readNote()
 	d.mu.Unlock()
-	if err != nil || n != nil && n.Sha256 == hex.EncodeToString(d.want.Sha256) && n.Tree == d.want.Extract && n.Strip == d.want.Strip {
+	if err != nil || n != nil && n.Sha256 == d.digest().Hex() && n.Tree == d.want.Extract && n.Strip == d.want.Strip {
 		return "", err
 	}
 	units, err := d.pool.Using(ctx, d.want.Path)
@@ -195,18 +196,20 @@ func (d *download) Apply(ctx context.Context) error {
 		return err
 	}
 	defer dir.Close()
-	part := fmt.Sprintf(".%s.%x.part", base, d.want.Sha256[:6])
+	part := fmt.Sprintf(".%s.%x.part", base, d.digest()[:6])
 	if err := clean(dir, base, part); err != nil {
 		return err
 	}
 	if done, err := d.reuse(dir, base, own); done || err != nil {
 		return err
 	}
-	if err := d.client.File(ctx, dir, part, d.want.Urls, d.want.Sha256, maxDownload); err != nil {
+	if err := d.client.File(ctx, dir, part, d.want.Urls, d.digest(), maxDownload); err != nil {
 		return fmt.Errorf("%s: %w", d.want.Path, err)
 	}
 	if d.want.Extract {
-		err = d.unpack(ctx, dir, base, part, own)
+		if err = d.unpack(ctx, dir, base, part, own); err == nil {
+			err = starts.Unpacked(d.host, d.want.Path, d.digest().Hex())
+		}
 	} else {
 		err = d.installFile(dir, base, part, own)
 	}
@@ -226,7 +229,7 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err != nil || !info.Mode().IsRegular() || d.want.Extract {
 		return false, nil
 	}
-	if sum, err := hashOf(dir, base); err != nil || sum != hex.EncodeToString(d.want.Sha256) {
+	if sum, err := hashOf(dir, base, d.digest().NewHash()); err != nil || sum != d.digest().Hex() {
 		return false, err
 	}
 	if err := errors.Join(dir.Lchown(base, own.UID, own.GID), dir.Chmod(base, d.mode())); err != nil {

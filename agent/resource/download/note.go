@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
@@ -32,7 +34,8 @@ const (
 
 // note is what was made. It is JSON in the agent's state.
 type note struct {
-	Path   string `json:"path"`
+	Path string `json:"path"`
+	// Sha256 is the digest of the download, which may also be a SHA-512.
 	Sha256 string `json:"sha256"`
 	Strip  uint32 `json:"strip,omitempty"`
 	// Tree says that it is an unpacked archive.
@@ -96,7 +99,7 @@ func (d *download) writeNote(dir *os.Root, base string) error {
 			return err
 		}
 	}
-	return d.save(&note{Path: d.want.Path, Sha256: hex.EncodeToString(d.want.Sha256), Strip: d.want.Strip, Tree: d.want.Extract, Entries: entries})
+	return d.save(&note{Path: d.want.Path, Sha256: d.digest().Hex(), Strip: d.want.Strip, Tree: d.want.Extract, Entries: entries})
 }
 
 func (d *download) save(n *note) error {
@@ -156,18 +159,17 @@ func (e *entry) regular() bool { return e.Mode&syscall.S_IFMT == syscall.S_IFREG
 
 func (e *entry) fill(dir *os.Root, name string) (err error) {
 	if e.regular() {
-		e.Sum, err = hashOf(dir, name)
+		e.Sum, err = hashOf(dir, name, sha256.New())
 	}
 	return err
 }
 
-func hashOf(dir *os.Root, name string) (string, error) {
+func hashOf(dir *os.Root, name string, h hash.Hash) (string, error) {
 	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	h := sha256.New()
 	if _, err := io.Copy(h, bufio.NewReaderSize(f, 256<<10)); err != nil {
 		return "", err
 	}
@@ -194,14 +196,14 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	}
 	full := n == nil || time.Since(d.seen.at) >= conffile.FullEvery*time.Duration(1+size/slowBytes)
 	if !d.want.Extract {
-		if full || len(n.Entries) != 1 || n.Entries[0].Size != top.Size || n.Entries[0].Time != top.Time || n.Sha256 != hex.EncodeToString(d.want.Sha256) {
+		if full || len(n.Entries) != 1 || n.Entries[0].Size != top.Size || n.Entries[0].Time != top.Time || n.Sha256 != d.digest().Hex() {
 			full = true
-			sum, err := hashOf(dir, base)
+			sum, err := hashOf(dir, base, d.digest().NewHash())
 			if err != nil {
 				return "", err
 			}
-			if sum != hex.EncodeToString(d.want.Sha256) {
-				lines = append(lines, fmt.Sprintf("%s:\n-sha256 %s\n+sha256 %x", d.want.Path, sum, d.want.Sha256))
+			if sum != d.digest().Hex() {
+				lines = append(lines, fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(sum), desired.Labeled(d.digest().Hex())))
 			}
 		}
 	} else if len(lines) == 0 {

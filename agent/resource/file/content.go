@@ -31,21 +31,24 @@ func newContents(s *desired.State) *contents {
 		},
 		secrets: s.Secrets, revisions: make(map[string]uint64),
 	}
-	members := s.Members[m.GetPool()]
-	// One that leaves goes on with all others until it goes.
-	leaves := slices.ContainsFunc(members, func(o *agentv1.Member) bool { return o.Leaving && o.Index == m.GetIndex() })
-	for _, member := range members {
-		if member.Leaving && !leaves {
-			continue
-		}
-		c.data.Pool.Members = append(c.data.Pool.Members, tmpl.Member{
-			Name: member.Name, FQDN: member.Fqdn, Index: int(member.Index), Address: member.Address,
-		})
-	}
+	c.data.Pool.Members = membersOf(s, m.GetPool())
+	c.data.Members = func(pool string) []tmpl.Member { return membersOf(s, pool) }
 	for _, ref := range s.Pool.GetSecrets() {
 		c.revisions[ref.Name] = ref.Revision
 	}
 	return c
+}
+
+// membersOf lists a pool for templates. Members that are being removed are left out, except on such a member itself.
+func membersOf(s *desired.State, pool string) (list []tmpl.Member) {
+	members := s.Members[pool]
+	leaves := pool == s.Machine.GetPool() && slices.ContainsFunc(members, func(m *agentv1.Member) bool { return m.Leaving && m.Index == s.Machine.GetIndex() })
+	for _, m := range members {
+		if !m.Leaving || leaves {
+			list = append(list, tmpl.Member{Name: m.Name, FQDN: m.Fqdn, Index: int(m.Index), Address: m.Address})
+		}
+	}
+	return list
 }
 
 // of returns the content of a file, and which secrets it is made of.

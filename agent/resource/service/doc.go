@@ -11,6 +11,9 @@
 // or socket has activated it. For a template only the files are managed; its instances are separate services, which restart
 // when the template changes.
 //
+// Before its first start, a service may wait for ports on other machines and have its data created. Both are separate
+// resources of kind startup. Until they succeed, the unit is neither written nor enabled, so a reboot does not start it.
+//
 // An administrator's unit file is backed up before it is replaced, and restored when the manifest no longer provides one.
 // The agent recognizes its own unit files and drop-ins by their first line and removes them when they leave the manifest.
 // When a whole service leaves, units defined by the agent are stopped first, including template instances. A packaged

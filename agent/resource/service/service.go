@@ -57,6 +57,9 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		others.services = append(others.services, one)
 		list = append(list, one)
 	}
+	for _, one := range others.services {
+		list = append(list, one.addStartup(s)...)
+	}
 	return list
 }
 
@@ -73,29 +76,12 @@ type service struct {
 	listed map[string]bool
 	// units are what the manifest says of the unit, and of the template that it is made of.
 	units []*agentv1.Service
+	// startup names the resources that precede the first start.
+	startup []string
 }
 
 // Name implements converge.Resource.
 func (s *service) Name() string { return "service/" + s.want.Name }
-
-// After implements converge.Ordered.
-func (s *service) After() []string {
-	after := []string{
-		"package", "download", "file", "group", "user", "sysctl", "module", "timezone", "locale", "filesystem",
-		"network", "firewall", "vpn", "hosts", "resolver", "ntp",
-	}
-	// Systemd starts neither a timer nor a path without the unit that it is for, and no socket whose service runs already.
-	switch base, ending, _ := strings.Cut(s.want.Name, "."); ending {
-	case "timer", "path":
-		after = append(after, "service/"+base+".service")
-	case "service":
-		after = append(after, "service/"+base+".socket")
-	}
-	if of := templateOf(s.want.Name); of != "" {
-		after = append(after, "service/"+of)
-	}
-	return after
-}
 
 // Triggers implements converge.Triggered. Files that the manifest names are those of other resources, which put them right first.
 func (s *service) Triggers() []converge.Trigger {

@@ -94,7 +94,7 @@ spec:
     note: *note
   aliases: [application]
   safety: {maxUnavailable: 1, repairDisabled: true, silentAfter: 2m, bootDeadline: 600s, convergeDeadline: 1h30m}
-  verify: {unprovable: [clock, dns.forward, hadoop.clock], profiles: [hadoop]}
+  verify: {unprovable: [clock, dns.forward, hadoop.clock], profiles: [hadoop], hadoopConfig: /etc/hadoop}
   roles: [monitor]
   mode: audit
   timezone: Europe/Berlin
@@ -316,3 +316,23 @@ metadata: {name: consumers}
 spec:
   os: {distribution: debian, release: "12"}
   scaling: {max: 4, demand: {command: [redis-cli, llen, jobs], pool: runners}}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: store}
+spec:
+  size: 2
+  os: {distribution: debian, release: "12"}
+  transparentHugePages: never
+  skipInContainers: true
+  downloads:
+    - {path: /opt/store, extract: true, urls: ["https://example.com/store.tar.gz"], sha512: abababababababababababababababababababababababababababababababababababababababababababababababababababababababababababababababab}
+  users:
+    - {name: store, limits: {nofile: "32768", memlock: unlimited}}
+  services:
+    - name: store
+      restartOn: [/opt/store]
+      waitFor: [{pool: app, port: 8080}]
+      initialize: {command: [/opt/store/format], creates: /var/lib/store, user: store, oncePer: pool, epoch: 1, timeout: 60s}
+  safety: {keepAtLeast: 2}
+  rollout: {mustDrain: true}

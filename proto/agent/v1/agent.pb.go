@@ -391,6 +391,104 @@ func (x *SecretsResponse) GetValues() [][]byte {
 	return nil
 }
 
+type InitializeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The unit name.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Epoch   uint32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// True if the data exists.
+	Completed     bool `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InitializeRequest) Reset() {
+	*x = InitializeRequest{}
+	mi := &file_agent_v1_agent_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InitializeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InitializeRequest) ProtoMessage() {}
+
+func (x *InitializeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InitializeRequest.ProtoReflect.Descriptor instead.
+func (*InitializeRequest) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *InitializeRequest) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *InitializeRequest) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *InitializeRequest) GetCompleted() bool {
+	if x != nil {
+		return x.Completed
+	}
+	return false
+}
+
+type InitializeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InitializeResponse) Reset() {
+	*x = InitializeResponse{}
+	mi := &file_agent_v1_agent_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InitializeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InitializeResponse) ProtoMessage() {}
+
+func (x *InitializeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InitializeResponse.ProtoReflect.Descriptor instead.
+func (*InitializeResponse) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{7}
+}
+
 type CertifyHostRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Host keys in authorized_keys(5) format.
@@ -401,7 +499,7 @@ type CertifyHostRequest struct {
 
 func (x *CertifyHostRequest) Reset() {
 	*x = CertifyHostRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[6]
+	mi := &file_agent_v1_agent_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -413,7 +511,7 @@ func (x *CertifyHostRequest) String() string {
 func (*CertifyHostRequest) ProtoMessage() {}
 
 func (x *CertifyHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[6]
+	mi := &file_agent_v1_agent_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -426,7 +524,7 @@ func (x *CertifyHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyHostRequest.ProtoReflect.Descriptor instead.
 func (*CertifyHostRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{6}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CertifyHostRequest) GetPublicKeys() []string {
@@ -448,7 +546,7 @@ type CertifyHostResponse struct {
 
 func (x *CertifyHostResponse) Reset() {
 	*x = CertifyHostResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[7]
+	mi := &file_agent_v1_agent_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +558,7 @@ func (x *CertifyHostResponse) String() string {
 func (*CertifyHostResponse) ProtoMessage() {}
 
 func (x *CertifyHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[7]
+	mi := &file_agent_v1_agent_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +571,7 @@ func (x *CertifyHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyHostResponse.ProtoReflect.Descriptor instead.
 func (*CertifyHostResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{7}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CertifyHostResponse) GetCertificates() []string {
@@ -501,7 +599,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[8]
+	mi := &file_agent_v1_agent_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +611,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[8]
+	mi := &file_agent_v1_agent_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +624,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{8}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FetchRequest) GetSha256() []byte {
@@ -554,7 +652,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	mi := &file_agent_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +664,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	mi := &file_agent_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +677,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{9}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FetchResponse) GetData() []byte {
@@ -611,7 +709,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	mi := &file_agent_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +721,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	mi := &file_agent_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +734,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinRequest) GetMachineId() string {
@@ -683,7 +781,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[11]
+	mi := &file_agent_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +793,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[11]
+	mi := &file_agent_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +806,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -731,7 +829,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[12]
+	mi := &file_agent_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +841,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[12]
+	mi := &file_agent_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +854,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -796,7 +894,7 @@ type Trust struct {
 
 func (x *Trust) Reset() {
 	*x = Trust{}
-	mi := &file_agent_v1_agent_proto_msgTypes[13]
+	mi := &file_agent_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +906,7 @@ func (x *Trust) String() string {
 func (*Trust) ProtoMessage() {}
 
 func (x *Trust) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[13]
+	mi := &file_agent_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +919,7 @@ func (x *Trust) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trust.ProtoReflect.Descriptor instead.
 func (*Trust) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Trust) GetVersion() uint64 {
@@ -870,7 +968,7 @@ type AgentMessage struct {
 
 func (x *AgentMessage) Reset() {
 	*x = AgentMessage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[14]
+	mi := &file_agent_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +980,7 @@ func (x *AgentMessage) String() string {
 func (*AgentMessage) ProtoMessage() {}
 
 func (x *AgentMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[14]
+	mi := &file_agent_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +993,7 @@ func (x *AgentMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentMessage.ProtoReflect.Descriptor instead.
 func (*AgentMessage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AgentMessage) GetKind() isAgentMessage_Kind {
@@ -1020,7 +1118,7 @@ type ServerMessage struct {
 
 func (x *ServerMessage) Reset() {
 	*x = ServerMessage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[15]
+	mi := &file_agent_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1130,7 @@ func (x *ServerMessage) String() string {
 func (*ServerMessage) ProtoMessage() {}
 
 func (x *ServerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[15]
+	mi := &file_agent_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1143,7 @@ func (x *ServerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerMessage.ProtoReflect.Descriptor instead.
 func (*ServerMessage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ServerMessage) GetKind() isServerMessage_Kind {
@@ -1215,7 +1313,7 @@ type Ask struct {
 
 func (x *Ask) Reset() {
 	*x = Ask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[16]
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1325,7 @@ func (x *Ask) String() string {
 func (*Ask) ProtoMessage() {}
 
 func (x *Ask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[16]
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1338,7 @@ func (x *Ask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ask.ProtoReflect.Descriptor instead.
 func (*Ask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Ask) GetId() string {
@@ -1401,7 +1499,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1511,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1524,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Answer) GetId() string {
@@ -1554,7 +1652,7 @@ type Measure struct {
 
 func (x *Measure) Reset() {
 	*x = Measure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1664,7 @@ func (x *Measure) String() string {
 func (*Measure) ProtoMessage() {}
 
 func (x *Measure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1677,7 @@ func (x *Measure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measure.ProtoReflect.Descriptor instead.
 func (*Measure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 type Measurement struct {
@@ -1598,7 +1696,7 @@ type Measurement struct {
 
 func (x *Measurement) Reset() {
 	*x = Measurement{}
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1708,7 @@ func (x *Measurement) String() string {
 func (*Measurement) ProtoMessage() {}
 
 func (x *Measurement) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1721,7 @@ func (x *Measurement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measurement.ProtoReflect.Descriptor instead.
 func (*Measurement) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Measurement) GetTime() *timestamppb.Timestamp {
@@ -1672,7 +1770,7 @@ type FilesystemUsage struct {
 
 func (x *FilesystemUsage) Reset() {
 	*x = FilesystemUsage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +1782,7 @@ func (x *FilesystemUsage) String() string {
 func (*FilesystemUsage) ProtoMessage() {}
 
 func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +1795,7 @@ func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemUsage.ProtoReflect.Descriptor instead.
 func (*FilesystemUsage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FilesystemUsage) GetPath() string {
@@ -1730,7 +1828,7 @@ type ReachList struct {
 
 func (x *ReachList) Reset() {
 	*x = ReachList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1840,7 @@ func (x *ReachList) String() string {
 func (*ReachList) ProtoMessage() {}
 
 func (x *ReachList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1853,7 @@ func (x *ReachList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachList.ProtoReflect.Descriptor instead.
 func (*ReachList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReachList) GetReached() []*Reach {
@@ -1776,7 +1874,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1788,7 +1886,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1801,7 +1899,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Probe) GetAddress() string {
@@ -1830,7 +1928,7 @@ type Preview struct {
 
 func (x *Preview) Reset() {
 	*x = Preview{}
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1842,7 +1940,7 @@ func (x *Preview) String() string {
 func (*Preview) ProtoMessage() {}
 
 func (x *Preview) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1855,7 +1953,7 @@ func (x *Preview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preview.ProtoReflect.Descriptor instead.
 func (*Preview) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Preview) GetDesired() *Desired {
@@ -1884,7 +1982,7 @@ type PreviewResult struct {
 
 func (x *PreviewResult) Reset() {
 	*x = PreviewResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1994,7 @@ func (x *PreviewResult) String() string {
 func (*PreviewResult) ProtoMessage() {}
 
 func (x *PreviewResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2007,7 @@ func (x *PreviewResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResult.ProtoReflect.Descriptor instead.
 func (*PreviewResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PreviewResult) GetDifferences() []*ResourceChange {
@@ -1935,7 +2033,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2045,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2058,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 type ResourceList struct {
@@ -1973,7 +2071,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2083,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2096,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -2020,7 +2118,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2130,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2143,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -2074,7 +2172,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2184,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2197,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reboot) GetReason() string {
@@ -2138,7 +2236,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2248,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2261,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Task) GetId() string {
@@ -2240,7 +2338,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2350,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2363,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TaskResult) GetState() string {
@@ -2329,7 +2427,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2439,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2452,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -2397,7 +2495,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2507,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2520,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -2451,7 +2549,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2561,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2574,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -2507,7 +2605,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2617,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2630,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -2583,7 +2681,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2693,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2706,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Check) GetName() string {
@@ -2693,7 +2791,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2803,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2816,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -2774,7 +2872,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2884,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2897,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Welcome) GetServer() string {
@@ -2841,7 +2939,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2951,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2964,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -2910,7 +3008,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +3020,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3033,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -2961,7 +3059,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3071,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3084,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -3007,7 +3105,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3117,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3130,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Component) GetHash() []byte {
@@ -3095,7 +3193,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3205,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3218,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -3297,7 +3395,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3309,7 +3407,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3322,7 +3420,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *VpnMember) GetName() string {
@@ -3399,7 +3497,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3509,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3522,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -3459,7 +3557,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +3569,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +3582,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *VpnNode) GetName() string {
@@ -3574,7 +3672,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3684,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3697,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -3648,16 +3746,19 @@ type PoolComponent struct {
 	// Named sets of additional proofs.
 	Profiles []string `protobuf:"bytes,23,rep,name=profiles,proto3" json:"profiles,omitempty"`
 	// The current revisions of the secrets that files and templates use.
-	Secrets       []*SecretRef `protobuf:"bytes,24,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	Roles         []string     `protobuf:"bytes,25,rep,name=roles,proto3" json:"roles,omitempty"`
-	Checks        []*Check     `protobuf:"bytes,26,rep,name=checks,proto3" json:"checks,omitempty"`
+	Secrets              []*SecretRef `protobuf:"bytes,24,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Roles                []string     `protobuf:"bytes,25,rep,name=roles,proto3" json:"roles,omitempty"`
+	Checks               []*Check     `protobuf:"bytes,26,rep,name=checks,proto3" json:"checks,omitempty"`
+	TransparentHugePages string       `protobuf:"bytes,27,opt,name=transparent_huge_pages,json=transparentHugePages,proto3" json:"transparent_huge_pages,omitempty"`
+	// The directory with Hadoop's configuration, for the hadoop profile.
+	HadoopConfig  string `protobuf:"bytes,28,opt,name=hadoop_config,json=hadoopConfig,proto3" json:"hadoop_config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3669,7 +3770,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3682,7 +3783,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -3867,6 +3968,20 @@ func (x *PoolComponent) GetChecks() []*Check {
 	return nil
 }
 
+func (x *PoolComponent) GetTransparentHugePages() string {
+	if x != nil {
+		return x.TransparentHugePages
+	}
+	return ""
+}
+
+func (x *PoolComponent) GetHadoopConfig() string {
+	if x != nil {
+		return x.HadoopConfig
+	}
+	return ""
+}
+
 type Repository struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3882,7 +3997,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3894,7 +4009,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3907,7 +4022,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Repository) GetName() string {
@@ -3972,7 +4087,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4099,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4112,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Package) GetName() string {
@@ -4036,22 +4151,24 @@ func (x *Package) GetRepository() string {
 }
 
 type Download struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Urls          []string               `protobuf:"bytes,2,rep,name=urls,proto3" json:"urls,omitempty"`
-	Sha256        []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	Mode          uint32                 `protobuf:"varint,4,opt,name=mode,proto3" json:"mode,omitempty"`
-	Owner         string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	Group         string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	Extract       bool                   `protobuf:"varint,7,opt,name=extract,proto3" json:"extract,omitempty"`
-	Strip         uint32                 `protobuf:"varint,8,opt,name=strip,proto3" json:"strip,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Path    string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Urls    []string               `protobuf:"bytes,2,rep,name=urls,proto3" json:"urls,omitempty"`
+	Sha256  []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Mode    uint32                 `protobuf:"varint,4,opt,name=mode,proto3" json:"mode,omitempty"`
+	Owner   string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
+	Group   string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
+	Extract bool                   `protobuf:"varint,7,opt,name=extract,proto3" json:"extract,omitempty"`
+	Strip   uint32                 `protobuf:"varint,8,opt,name=strip,proto3" json:"strip,omitempty"`
+	// Set instead of sha256.
+	Sha512        []byte `protobuf:"bytes,9,opt,name=sha512,proto3" json:"sha512,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4063,7 +4180,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4076,7 +4193,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Download) GetPath() string {
@@ -4135,6 +4252,13 @@ func (x *Download) GetStrip() uint32 {
 	return 0
 }
 
+func (x *Download) GetSha512() []byte {
+	if x != nil {
+		return x.Sha512
+	}
+	return nil
+}
+
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4148,7 +4272,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4160,7 +4284,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4173,7 +4297,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Group) GetName() string {
@@ -4216,7 +4340,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4352,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4365,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -4276,7 +4400,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4288,7 +4412,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4301,7 +4425,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *KernelModule) GetName() string {
@@ -4335,7 +4459,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4471,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4484,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -4393,7 +4517,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4529,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4542,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -4482,7 +4606,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4618,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4631,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -4542,7 +4666,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4678,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4691,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Route) GetTo() string {
@@ -4604,7 +4728,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4740,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4753,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -4682,7 +4806,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4694,7 +4818,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4707,7 +4831,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *File) GetPath() string {
@@ -4861,7 +4985,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +4997,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +5010,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *User) GetName() string {
@@ -4987,7 +5111,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4999,7 +5123,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5012,7 +5136,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -5058,7 +5182,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5070,7 +5194,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5083,7 +5207,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -5152,7 +5276,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5288,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5301,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -5204,15 +5328,17 @@ type Service struct {
 	// The complete unit file. If unset, the system's unit is used.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
 	// The content of a drop-in file, if any.
-	Override      *string `protobuf:"bytes,6,opt,name=override,proto3,oneof" json:"override,omitempty"`
-	Masked        bool    `protobuf:"varint,7,opt,name=masked,proto3" json:"masked,omitempty"`
+	Override      *string       `protobuf:"bytes,6,opt,name=override,proto3,oneof" json:"override,omitempty"`
+	Masked        bool          `protobuf:"varint,7,opt,name=masked,proto3" json:"masked,omitempty"`
+	WaitFor       []*Dependency `protobuf:"bytes,8,rep,name=wait_for,json=waitFor,proto3" json:"wait_for,omitempty"`
+	Initialize    *Initializer  `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5224,7 +5350,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5237,7 +5363,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Service) GetName() string {
@@ -5289,6 +5415,159 @@ func (x *Service) GetMasked() bool {
 	return false
 }
 
+func (x *Service) GetWaitFor() []*Dependency {
+	if x != nil {
+		return x.WaitFor
+	}
+	return nil
+}
+
+func (x *Service) GetInitialize() *Initializer {
+	if x != nil {
+		return x.Initialize
+	}
+	return nil
+}
+
+// Dependency is a TCP port in a pool that must accept connections before a service first starts.
+type Dependency struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Port          uint32                 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Dependency) Reset() {
+	*x = Dependency{}
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Dependency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Dependency) ProtoMessage() {}
+
+func (x *Dependency) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
+func (*Dependency) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *Dependency) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *Dependency) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+// Initializer is a command that creates a service's data.
+type Initializer struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Command []string               `protobuf:"bytes,1,rep,name=command,proto3" json:"command,omitempty"`
+	Creates string                 `protobuf:"bytes,2,opt,name=creates,proto3" json:"creates,omitempty"`
+	User    string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
+	// If false, only the pool's first machine runs the command, and only with the servers' permission.
+	PerMachine    bool                 `protobuf:"varint,4,opt,name=per_machine,json=perMachine,proto3" json:"per_machine,omitempty"`
+	Epoch         uint32               `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Timeout       *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Initializer) Reset() {
+	*x = Initializer{}
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Initializer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Initializer) ProtoMessage() {}
+
+func (x *Initializer) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
+func (*Initializer) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *Initializer) GetCommand() []string {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *Initializer) GetCreates() string {
+	if x != nil {
+		return x.Creates
+	}
+	return ""
+}
+
+func (x *Initializer) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Initializer) GetPerMachine() bool {
+	if x != nil {
+		return x.PerMachine
+	}
+	return false
+}
+
+func (x *Initializer) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Initializer) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
 // MemberChunk is a part of a pool's membership: 256 slots by index.
 type MemberChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5300,7 +5579,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5591,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5604,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -5367,7 +5646,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5379,7 +5658,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5392,7 +5671,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Member) GetName() string {
@@ -5488,7 +5767,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +5779,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +5792,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -5618,7 +5897,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5630,7 +5909,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5643,7 +5922,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -5711,7 +5990,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +6002,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +6015,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -5762,7 +6041,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +6053,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +6066,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -5854,7 +6133,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5866,7 +6145,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5879,7 +6158,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -5943,7 +6222,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5955,7 +6234,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5968,7 +6247,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Exec) GetId() string {
@@ -6008,7 +6287,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6299,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6312,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -6059,7 +6338,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6350,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6363,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -6175,7 +6454,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6187,7 +6466,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6200,7 +6479,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Verify) GetId() string {
@@ -6219,7 +6498,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +6510,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +6523,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -6275,7 +6554,12 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\")\n" +
 	"\x0fSecretsResponse\x12\x16\n" +
-	"\x06values\x18\x01 \x03(\fR\x06values\"5\n" +
+	"\x06values\x18\x01 \x03(\fR\x06values\"a\n" +
+	"\x11InitializeRequest\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x1c\n" +
+	"\tcompleted\x18\x03 \x01(\bR\tcompleted\"\x14\n" +
+	"\x12InitializeResponse\"5\n" +
 	"\x12CertifyHostRequest\x12\x1f\n" +
 	"\vpublic_keys\x18\x01 \x03(\tR\n" +
 	"publicKeys\"p\n" +
@@ -6526,7 +6810,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x03via\x18\v \x01(\tR\x03via\"O\n" +
 	"\x0fOperatingSystem\x12\"\n" +
 	"\fdistribution\x18\x01 \x01(\tR\fdistribution\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\tR\arelease\"\xd7\t\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\"\xb2\n" +
+	"\n" +
 	"\rPoolComponent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\frepositories\x18\x02 \x03(\v2\x14.agent.v1.RepositoryR\frepositories\x12-\n" +
@@ -6556,7 +6841,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bprofiles\x18\x17 \x03(\tR\bprofiles\x12-\n" +
 	"\asecrets\x18\x18 \x03(\v2\x13.agent.v1.SecretRefR\asecrets\x12\x14\n" +
 	"\x05roles\x18\x19 \x03(\tR\x05roles\x12'\n" +
-	"\x06checks\x18\x1a \x03(\v2\x0f.agent.v1.CheckR\x06checks\x1a<\n" +
+	"\x06checks\x18\x1a \x03(\v2\x0f.agent.v1.CheckR\x06checks\x124\n" +
+	"\x16transparent_huge_pages\x18\x1b \x01(\tR\x14transparentHugePages\x12#\n" +
+	"\rhadoop_config\x18\x1c \x01(\tR\fhadoopConfig\x1a<\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -6581,7 +6868,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x05 \x01(\tR\n" +
-	"repository\"\xba\x01\n" +
+	"repository\"\xd2\x01\n" +
 	"\bDownload\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04urls\x18\x02 \x03(\tR\x04urls\x12\x16\n" +
@@ -6590,7 +6877,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\x14\n" +
 	"\x05group\x18\x06 \x01(\tR\x05group\x12\x18\n" +
 	"\aextract\x18\a \x01(\bR\aextract\x12\x14\n" +
-	"\x05strip\x18\b \x01(\rR\x05strip\"]\n" +
+	"\x05strip\x18\b \x01(\rR\x05strip\x12\x16\n" +
+	"\x06sha512\x18\t \x01(\fR\x06sha512\"]\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x16\n" +
@@ -6676,7 +6964,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04drop\x18\b \x01(\bR\x04drop\"5\n" +
 	"\tPortRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\xe1\x01\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xc9\x02\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x18\n" +
@@ -6685,10 +6973,26 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"restart_on\x18\x04 \x03(\tR\trestartOn\x12\x1d\n" +
 	"\acontent\x18\x05 \x01(\tH\x00R\acontent\x88\x01\x01\x12\x1f\n" +
 	"\boverride\x18\x06 \x01(\tH\x01R\boverride\x88\x01\x01\x12\x16\n" +
-	"\x06masked\x18\a \x01(\bR\x06maskedB\n" +
+	"\x06masked\x18\a \x01(\bR\x06masked\x12/\n" +
+	"\bwait_for\x18\b \x03(\v2\x14.agent.v1.DependencyR\awaitFor\x125\n" +
+	"\n" +
+	"initialize\x18\t \x01(\v2\x15.agent.v1.InitializerR\n" +
+	"initializeB\n" +
 	"\n" +
 	"\b_contentB\v\n" +
-	"\t_override\"M\n" +
+	"\t_override\"4\n" +
+	"\n" +
+	"Dependency\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\xc1\x01\n" +
+	"\vInitializer\x12\x18\n" +
+	"\acommand\x18\x01 \x03(\tR\acommand\x12\x18\n" +
+	"\acreates\x18\x02 \x01(\tR\acreates\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\x12\x1f\n" +
+	"\vper_machine\x18\x04 \x01(\bR\n" +
+	"perMachine\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x123\n" +
+	"\atimeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"M\n" +
 	"\vMemberChunk\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12*\n" +
 	"\amembers\x18\x02 \x03(\v2\x10.agent.v1.MemberR\amembers\"\xfd\x01\n" +
@@ -6780,13 +7084,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x17PROOF_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROOF_STATE_PROVEN\x10\x01\x12\x16\n" +
 	"\x12PROOF_STATE_FAILED\x10\x02\x12\x1a\n" +
-	"\x16PROOF_STATE_UNPROVABLE\x10\x032\xc6\x03\n" +
+	"\x16PROOF_STATE_UNPROVABLE\x10\x032\x8f\x04\n" +
 	"\fAgentService\x125\n" +
 	"\x04Join\x12\x15.agent.v1.JoinRequest\x1a\x16.agent.v1.JoinResponse\x127\n" +
 	"\x05Renew\x12\x16.agent.v1.RenewRequest\x1a\x16.agent.v1.JoinResponse\x12>\n" +
 	"\aSession\x12\x16.agent.v1.AgentMessage\x1a\x17.agent.v1.ServerMessage(\x010\x01\x12>\n" +
 	"\aConfirm\x12\x18.agent.v1.ConfirmRequest\x1a\x19.agent.v1.ConfirmResponse\x12>\n" +
-	"\aSecrets\x12\x18.agent.v1.SecretsRequest\x1a\x19.agent.v1.SecretsResponse\x12J\n" +
+	"\aSecrets\x12\x18.agent.v1.SecretsRequest\x1a\x19.agent.v1.SecretsResponse\x12G\n" +
+	"\n" +
+	"Initialize\x12\x1b.agent.v1.InitializeRequest\x1a\x1c.agent.v1.InitializeResponse\x12J\n" +
 	"\vCertifyHost\x12\x1c.agent.v1.CertifyHostRequest\x1a\x1d.agent.v1.CertifyHostResponse\x12:\n" +
 	"\x05Fetch\x12\x16.agent.v1.FetchRequest\x1a\x17.agent.v1.FetchResponse0\x01B9Z7github.com/provisionr/provisionr/proto/agent/v1;agentv1b\x06proto3"
 
@@ -6803,7 +7109,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(ProofState)(0),               // 0: agent.v1.ProofState
 	(*ConfirmRequest)(nil),        // 1: agent.v1.ConfirmRequest
@@ -6812,196 +7118,205 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*SecretsRequest)(nil),        // 4: agent.v1.SecretsRequest
 	(*SecretRef)(nil),             // 5: agent.v1.SecretRef
 	(*SecretsResponse)(nil),       // 6: agent.v1.SecretsResponse
-	(*CertifyHostRequest)(nil),    // 7: agent.v1.CertifyHostRequest
-	(*CertifyHostResponse)(nil),   // 8: agent.v1.CertifyHostResponse
-	(*FetchRequest)(nil),          // 9: agent.v1.FetchRequest
-	(*FetchResponse)(nil),         // 10: agent.v1.FetchResponse
-	(*JoinRequest)(nil),           // 11: agent.v1.JoinRequest
-	(*RenewRequest)(nil),          // 12: agent.v1.RenewRequest
-	(*JoinResponse)(nil),          // 13: agent.v1.JoinResponse
-	(*Trust)(nil),                 // 14: agent.v1.Trust
-	(*AgentMessage)(nil),          // 15: agent.v1.AgentMessage
-	(*ServerMessage)(nil),         // 16: agent.v1.ServerMessage
-	(*Ask)(nil),                   // 17: agent.v1.Ask
-	(*Answer)(nil),                // 18: agent.v1.Answer
-	(*Measure)(nil),               // 19: agent.v1.Measure
-	(*Measurement)(nil),           // 20: agent.v1.Measurement
-	(*FilesystemUsage)(nil),       // 21: agent.v1.FilesystemUsage
-	(*ReachList)(nil),             // 22: agent.v1.ReachList
-	(*Probe)(nil),                 // 23: agent.v1.Probe
-	(*Preview)(nil),               // 24: agent.v1.Preview
-	(*PreviewResult)(nil),         // 25: agent.v1.PreviewResult
-	(*ListResources)(nil),         // 26: agent.v1.ListResources
-	(*ResourceList)(nil),          // 27: agent.v1.ResourceList
-	(*Upgrade)(nil),               // 28: agent.v1.Upgrade
-	(*Reboot)(nil),                // 29: agent.v1.Reboot
-	(*Task)(nil),                  // 30: agent.v1.Task
-	(*TaskResult)(nil),            // 31: agent.v1.TaskResult
-	(*TaskFile)(nil),              // 32: agent.v1.TaskFile
-	(*Examine)(nil),               // 33: agent.v1.Examine
-	(*Examination)(nil),           // 34: agent.v1.Examination
-	(*CheckOutcome)(nil),          // 35: agent.v1.CheckOutcome
-	(*Check)(nil),                 // 36: agent.v1.Check
-	(*Hello)(nil),                 // 37: agent.v1.Hello
-	(*Welcome)(nil),               // 38: agent.v1.Welcome
-	(*Desired)(nil),               // 39: agent.v1.Desired
-	(*ComponentRef)(nil),          // 40: agent.v1.ComponentRef
-	(*Want)(nil),                  // 41: agent.v1.Want
-	(*Component)(nil),             // 42: agent.v1.Component
-	(*MachineComponent)(nil),      // 43: agent.v1.MachineComponent
-	(*VpnMember)(nil),             // 44: agent.v1.VpnMember
-	(*VpnComponent)(nil),          // 45: agent.v1.VpnComponent
-	(*VpnNode)(nil),               // 46: agent.v1.VpnNode
-	(*OperatingSystem)(nil),       // 47: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),         // 48: agent.v1.PoolComponent
-	(*Repository)(nil),            // 49: agent.v1.Repository
-	(*Package)(nil),               // 50: agent.v1.Package
-	(*Download)(nil),              // 51: agent.v1.Download
-	(*Group)(nil),                 // 52: agent.v1.Group
-	(*Ssh)(nil),                   // 53: agent.v1.Ssh
-	(*KernelModule)(nil),          // 54: agent.v1.KernelModule
-	(*Swap)(nil),                  // 55: agent.v1.Swap
-	(*Filesystem)(nil),            // 56: agent.v1.Filesystem
-	(*Networking)(nil),            // 57: agent.v1.Networking
-	(*Route)(nil),                 // 58: agent.v1.Route
-	(*OsPolicy)(nil),              // 59: agent.v1.OsPolicy
-	(*File)(nil),                  // 60: agent.v1.File
-	(*User)(nil),                  // 61: agent.v1.User
-	(*Firewall)(nil),              // 62: agent.v1.Firewall
-	(*FirewallRule)(nil),          // 63: agent.v1.FirewallRule
-	(*PortRange)(nil),             // 64: agent.v1.PortRange
-	(*Service)(nil),               // 65: agent.v1.Service
-	(*MemberChunk)(nil),           // 66: agent.v1.MemberChunk
-	(*Member)(nil),                // 67: agent.v1.Member
-	(*Report)(nil),                // 68: agent.v1.Report
-	(*Facts)(nil),                 // 69: agent.v1.Facts
-	(*ReportAck)(nil),             // 70: agent.v1.ReportAck
-	(*Proof)(nil),                 // 71: agent.v1.Proof
-	(*ResourceChange)(nil),        // 72: agent.v1.ResourceChange
-	(*Exec)(nil),                  // 73: agent.v1.Exec
-	(*ExecCancel)(nil),            // 74: agent.v1.ExecCancel
-	(*ExecOutput)(nil),            // 75: agent.v1.ExecOutput
-	(*Verify)(nil),                // 76: agent.v1.Verify
-	(*VerifyDone)(nil),            // 77: agent.v1.VerifyDone
-	nil,                           // 78: agent.v1.Task.EnvironmentEntry
-	nil,                           // 79: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                           // 80: agent.v1.MachineComponent.ProgramsEntry
-	nil,                           // 81: agent.v1.PoolComponent.VariablesEntry
-	nil,                           // 82: agent.v1.PoolComponent.SysctlEntry
-	nil,                           // 83: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 85: google.protobuf.Duration
+	(*InitializeRequest)(nil),     // 7: agent.v1.InitializeRequest
+	(*InitializeResponse)(nil),    // 8: agent.v1.InitializeResponse
+	(*CertifyHostRequest)(nil),    // 9: agent.v1.CertifyHostRequest
+	(*CertifyHostResponse)(nil),   // 10: agent.v1.CertifyHostResponse
+	(*FetchRequest)(nil),          // 11: agent.v1.FetchRequest
+	(*FetchResponse)(nil),         // 12: agent.v1.FetchResponse
+	(*JoinRequest)(nil),           // 13: agent.v1.JoinRequest
+	(*RenewRequest)(nil),          // 14: agent.v1.RenewRequest
+	(*JoinResponse)(nil),          // 15: agent.v1.JoinResponse
+	(*Trust)(nil),                 // 16: agent.v1.Trust
+	(*AgentMessage)(nil),          // 17: agent.v1.AgentMessage
+	(*ServerMessage)(nil),         // 18: agent.v1.ServerMessage
+	(*Ask)(nil),                   // 19: agent.v1.Ask
+	(*Answer)(nil),                // 20: agent.v1.Answer
+	(*Measure)(nil),               // 21: agent.v1.Measure
+	(*Measurement)(nil),           // 22: agent.v1.Measurement
+	(*FilesystemUsage)(nil),       // 23: agent.v1.FilesystemUsage
+	(*ReachList)(nil),             // 24: agent.v1.ReachList
+	(*Probe)(nil),                 // 25: agent.v1.Probe
+	(*Preview)(nil),               // 26: agent.v1.Preview
+	(*PreviewResult)(nil),         // 27: agent.v1.PreviewResult
+	(*ListResources)(nil),         // 28: agent.v1.ListResources
+	(*ResourceList)(nil),          // 29: agent.v1.ResourceList
+	(*Upgrade)(nil),               // 30: agent.v1.Upgrade
+	(*Reboot)(nil),                // 31: agent.v1.Reboot
+	(*Task)(nil),                  // 32: agent.v1.Task
+	(*TaskResult)(nil),            // 33: agent.v1.TaskResult
+	(*TaskFile)(nil),              // 34: agent.v1.TaskFile
+	(*Examine)(nil),               // 35: agent.v1.Examine
+	(*Examination)(nil),           // 36: agent.v1.Examination
+	(*CheckOutcome)(nil),          // 37: agent.v1.CheckOutcome
+	(*Check)(nil),                 // 38: agent.v1.Check
+	(*Hello)(nil),                 // 39: agent.v1.Hello
+	(*Welcome)(nil),               // 40: agent.v1.Welcome
+	(*Desired)(nil),               // 41: agent.v1.Desired
+	(*ComponentRef)(nil),          // 42: agent.v1.ComponentRef
+	(*Want)(nil),                  // 43: agent.v1.Want
+	(*Component)(nil),             // 44: agent.v1.Component
+	(*MachineComponent)(nil),      // 45: agent.v1.MachineComponent
+	(*VpnMember)(nil),             // 46: agent.v1.VpnMember
+	(*VpnComponent)(nil),          // 47: agent.v1.VpnComponent
+	(*VpnNode)(nil),               // 48: agent.v1.VpnNode
+	(*OperatingSystem)(nil),       // 49: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),         // 50: agent.v1.PoolComponent
+	(*Repository)(nil),            // 51: agent.v1.Repository
+	(*Package)(nil),               // 52: agent.v1.Package
+	(*Download)(nil),              // 53: agent.v1.Download
+	(*Group)(nil),                 // 54: agent.v1.Group
+	(*Ssh)(nil),                   // 55: agent.v1.Ssh
+	(*KernelModule)(nil),          // 56: agent.v1.KernelModule
+	(*Swap)(nil),                  // 57: agent.v1.Swap
+	(*Filesystem)(nil),            // 58: agent.v1.Filesystem
+	(*Networking)(nil),            // 59: agent.v1.Networking
+	(*Route)(nil),                 // 60: agent.v1.Route
+	(*OsPolicy)(nil),              // 61: agent.v1.OsPolicy
+	(*File)(nil),                  // 62: agent.v1.File
+	(*User)(nil),                  // 63: agent.v1.User
+	(*Firewall)(nil),              // 64: agent.v1.Firewall
+	(*FirewallRule)(nil),          // 65: agent.v1.FirewallRule
+	(*PortRange)(nil),             // 66: agent.v1.PortRange
+	(*Service)(nil),               // 67: agent.v1.Service
+	(*Dependency)(nil),            // 68: agent.v1.Dependency
+	(*Initializer)(nil),           // 69: agent.v1.Initializer
+	(*MemberChunk)(nil),           // 70: agent.v1.MemberChunk
+	(*Member)(nil),                // 71: agent.v1.Member
+	(*Report)(nil),                // 72: agent.v1.Report
+	(*Facts)(nil),                 // 73: agent.v1.Facts
+	(*ReportAck)(nil),             // 74: agent.v1.ReportAck
+	(*Proof)(nil),                 // 75: agent.v1.Proof
+	(*ResourceChange)(nil),        // 76: agent.v1.ResourceChange
+	(*Exec)(nil),                  // 77: agent.v1.Exec
+	(*ExecCancel)(nil),            // 78: agent.v1.ExecCancel
+	(*ExecOutput)(nil),            // 79: agent.v1.ExecOutput
+	(*Verify)(nil),                // 80: agent.v1.Verify
+	(*VerifyDone)(nil),            // 81: agent.v1.VerifyDone
+	nil,                           // 82: agent.v1.Task.EnvironmentEntry
+	nil,                           // 83: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                           // 84: agent.v1.MachineComponent.ProgramsEntry
+	nil,                           // 85: agent.v1.PoolComponent.VariablesEntry
+	nil,                           // 86: agent.v1.PoolComponent.SysctlEntry
+	nil,                           // 87: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil), // 88: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 89: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
-	3,  // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
-	5,  // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	84, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	84, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
-	14, // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	37, // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	41, // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	68, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	75, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	77, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
-	18, // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	38, // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	39, // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	42, // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	73, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	74, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	76, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	70, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
-	14, // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
-	17, // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	23, // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	24, // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	26, // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	28, // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	29, // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	33, // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	30, // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
-	19, // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	22, // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	25, // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	27, // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	34, // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	31, // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	20, // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	84, // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	21, // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	3,  // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	39, // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	42, // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
-	72, // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	72, // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	78, // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	85, // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	85, // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	32, // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	84, // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	84, // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	36, // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	35, // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	85, // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	84, // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	84, // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	14, // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	40, // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	47, // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	79, // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	44, // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	80, // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	46, // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	49, // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	50, // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	60, // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	61, // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	85, // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	62, // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	65, // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	81, // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	51, // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	52, // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	53, // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	82, // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	54, // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	55, // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	56, // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	57, // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	59, // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	5,  // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	36, // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	83, // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	58, // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	63, // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	63, // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	64, // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	67, // 83: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	71, // 84: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	72, // 85: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	69, // 86: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	0,  // 87: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	84, // 88: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	85, // 89: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	11, // 90: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	12, // 91: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	15, // 92: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	1,  // 93: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	4,  // 94: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	7,  // 95: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	9,  // 96: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	13, // 97: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	13, // 98: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	16, // 99: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	2,  // 100: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	6,  // 101: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	8,  // 102: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	10, // 103: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	97, // [97:104] is the sub-list for method output_type
-	90, // [90:97] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	3,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
+	5,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
+	88,  // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	88,  // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	16,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
+	39,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	43,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	72,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	79,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	81,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	20,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
+	40,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	41,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	44,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	77,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	78,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	80,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	74,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	16,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
+	19,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
+	25,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	26,  // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	28,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	30,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	31,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	35,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	32,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
+	21,  // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	24,  // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	27,  // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	29,  // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	36,  // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	33,  // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	22,  // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	88,  // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	23,  // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	3,   // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	41,  // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	44,  // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
+	76,  // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	76,  // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	82,  // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	89,  // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	89,  // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	34,  // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	88,  // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	88,  // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	38,  // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	37,  // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	89,  // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	88,  // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	88,  // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	16,  // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	42,  // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	49,  // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	83,  // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	46,  // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	84,  // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	48,  // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	51,  // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	52,  // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	62,  // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	63,  // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	89,  // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	64,  // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	67,  // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	85,  // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	53,  // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	54,  // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	55,  // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	86,  // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	56,  // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	57,  // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	58,  // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	59,  // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	61,  // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	5,   // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	38,  // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	87,  // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	60,  // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	65,  // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	65,  // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	66,  // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	68,  // 83: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	69,  // 84: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	89,  // 85: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	71,  // 86: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	75,  // 87: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	76,  // 88: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	73,  // 89: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	0,   // 90: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	88,  // 91: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	89,  // 92: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	13,  // 93: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	14,  // 94: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	17,  // 95: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	1,   // 96: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	4,   // 97: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	7,   // 98: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	9,   // 99: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	11,  // 100: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	15,  // 101: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	15,  // 102: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	18,  // 103: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	2,   // 104: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	6,   // 105: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	8,   // 106: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	10,  // 107: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	12,  // 108: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	101, // [101:109] is the sub-list for method output_type
+	93,  // [93:101] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -7009,7 +7324,7 @@ func file_agent_v1_agent_proto_init() {
 	if File_agent_v1_agent_proto != nil {
 		return
 	}
-	file_agent_v1_agent_proto_msgTypes[14].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[16].OneofWrappers = []any{
 		(*AgentMessage_Hello)(nil),
 		(*AgentMessage_Want)(nil),
 		(*AgentMessage_Report)(nil),
@@ -7017,7 +7332,7 @@ func file_agent_v1_agent_proto_init() {
 		(*AgentMessage_VerifyDone)(nil),
 		(*AgentMessage_Answer)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[15].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[17].OneofWrappers = []any{
 		(*ServerMessage_Welcome)(nil),
 		(*ServerMessage_Desired)(nil),
 		(*ServerMessage_Component)(nil),
@@ -7028,7 +7343,7 @@ func file_agent_v1_agent_proto_init() {
 		(*ServerMessage_Trust)(nil),
 		(*ServerMessage_Ask)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[16].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[18].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
 		(*Ask_Preview)(nil),
 		(*Ask_ListResources)(nil),
@@ -7038,7 +7353,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Task)(nil),
 		(*Ask_Measure)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[17].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[19].OneofWrappers = []any{
 		(*Answer_Reached)(nil),
 		(*Answer_Preview)(nil),
 		(*Answer_Resources)(nil),
@@ -7046,7 +7361,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Task)(nil),
 		(*Answer_Measurement)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[59].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[61].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -7054,10 +7369,10 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Directory)(nil),
 		(*File_Secret)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[60].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[64].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[67].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[74].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[62].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[66].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[71].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[78].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -7069,7 +7384,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   83,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

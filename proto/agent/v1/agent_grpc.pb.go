@@ -27,6 +27,7 @@ const (
 	AgentService_Session_FullMethodName     = "/agent.v1.AgentService/Session"
 	AgentService_Confirm_FullMethodName     = "/agent.v1.AgentService/Confirm"
 	AgentService_Secrets_FullMethodName     = "/agent.v1.AgentService/Secrets"
+	AgentService_Initialize_FullMethodName  = "/agent.v1.AgentService/Initialize"
 	AgentService_CertifyHost_FullMethodName = "/agent.v1.AgentService/CertifyHost"
 	AgentService_Fetch_FullMethodName       = "/agent.v1.AgentService/Fetch"
 )
@@ -48,6 +49,8 @@ type AgentServiceClient interface {
 	Confirm(ctx context.Context, in *ConfirmRequest, opts ...grpc.CallOption) (*ConfirmResponse, error)
 	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(ctx context.Context, in *SecretsRequest, opts ...grpc.CallOption) (*SecretsResponse, error)
+	// Initialize asks for permission to initialize a service once for the machine's pool, or records that its data exists.
+	Initialize(ctx context.Context, in *InitializeRequest, opts ...grpc.CallOption) (*InitializeResponse, error)
 	// CertifyHost signs the machine's SSH host keys for its names and addresses.
 	CertifyHost(ctx context.Context, in *CertifyHostRequest, opts ...grpc.CallOption) (*CertifyHostResponse, error)
 	// Fetch streams an agent or helper binary, identified by its SHA-256.
@@ -115,6 +118,16 @@ func (c *agentServiceClient) Secrets(ctx context.Context, in *SecretsRequest, op
 	return out, nil
 }
 
+func (c *agentServiceClient) Initialize(ctx context.Context, in *InitializeRequest, opts ...grpc.CallOption) (*InitializeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InitializeResponse)
+	err := c.cc.Invoke(ctx, AgentService_Initialize_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *agentServiceClient) CertifyHost(ctx context.Context, in *CertifyHostRequest, opts ...grpc.CallOption) (*CertifyHostResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CertifyHostResponse)
@@ -161,6 +174,8 @@ type AgentServiceServer interface {
 	Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error)
 	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error)
+	// Initialize asks for permission to initialize a service once for the machine's pool, or records that its data exists.
+	Initialize(context.Context, *InitializeRequest) (*InitializeResponse, error)
 	// CertifyHost signs the machine's SSH host keys for its names and addresses.
 	CertifyHost(context.Context, *CertifyHostRequest) (*CertifyHostResponse, error)
 	// Fetch streams an agent or helper binary, identified by its SHA-256.
@@ -189,6 +204,9 @@ func (UnimplementedAgentServiceServer) Confirm(context.Context, *ConfirmRequest)
 }
 func (UnimplementedAgentServiceServer) Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Secrets not implemented")
+}
+func (UnimplementedAgentServiceServer) Initialize(context.Context, *InitializeRequest) (*InitializeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Initialize not implemented")
 }
 func (UnimplementedAgentServiceServer) CertifyHost(context.Context, *CertifyHostRequest) (*CertifyHostResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CertifyHost not implemented")
@@ -296,6 +314,24 @@ func _AgentService_Secrets_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AgentService_Initialize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InitializeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).Initialize(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_Initialize_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).Initialize(ctx, req.(*InitializeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AgentService_CertifyHost_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CertifyHostRequest)
 	if err := dec(in); err != nil {
@@ -347,6 +383,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Secrets",
 			Handler:    _AgentService_Secrets_Handler,
+		},
+		{
+			MethodName: "Initialize",
+			Handler:    _AgentService_Initialize_Handler,
 		},
 		{
 			MethodName: "CertifyHost",

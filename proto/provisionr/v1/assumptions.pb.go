@@ -212,8 +212,10 @@ type Download struct {
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// URLs to try in order. An interrupted download is resumed.
 	Urls []string `protobuf:"bytes,2,rep,name=urls,proto3" json:"urls,omitempty"`
-	// The SHA-256 of the downloaded file, in hexadecimal.
+	// The SHA-256 of the downloaded file, in hexadecimal. Set either this or sha512.
 	Sha256 string `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// The SHA-512 of the downloaded file, in hexadecimal.
+	Sha512 string `protobuf:"bytes,9,opt,name=sha512,proto3" json:"sha512,omitempty"`
 	// Octal permissions of the file, or of the directory if extract is set. Default: 0755.
 	Mode string `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
 	// The owner's user name. Default: root.
@@ -275,6 +277,13 @@ func (x *Download) GetUrls() []string {
 func (x *Download) GetSha256() string {
 	if x != nil {
 		return x.Sha256
+	}
+	return ""
+}
+
+func (x *Download) GetSha512() string {
+	if x != nil {
+		return x.Sha512
 	}
 	return ""
 }
@@ -472,6 +481,9 @@ type UserAccount struct {
 	// Remove authorized keys that are not in sshKeys. Default: true for an account that Provisionr created, false for one that
 	// already existed.
 	ExclusiveKeys *bool `protobuf:"varint,12,opt,name=exclusive_keys,json=exclusiveKeys,proto3,oneof" json:"exclusive_keys,omitempty"`
+	// Resource limits of the account's logins, and of the pool's services whose content or override has User=NAME. The keys are
+	// nofile, nproc, and, in KiB, memlock, stack, core and as. A value is a number or unlimited, and sets the soft and hard limit.
+	Limits        map[string]string `protobuf:"bytes,13,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -588,6 +600,13 @@ func (x *UserAccount) GetExclusiveKeys() bool {
 		return *x.ExclusiveKeys
 	}
 	return false
+}
+
+func (x *UserAccount) GetLimits() map[string]string {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
 }
 
 // Group is a Unix group on every machine.
@@ -1531,14 +1550,19 @@ type Service struct {
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// Whether the unit starts at boot. Default: true if state is running, otherwise false.
 	Enabled *bool `protobuf:"varint,3,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	// Restart the unit when one of these paths from the pool's files changes. A directory matches all of the pool's files in it.
+	// Restart the unit when one of these paths from the pool's files or downloads changes. A directory matches all of the pool's
+	// files in it.
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
 	// The complete unit file (systemd.unit(5)). Default: the unit installed on the system.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
 	// The content of a drop-in file that overrides settings of the unit.
 	Override *string `protobuf:"bytes,6,opt,name=override,proto3,oneof" json:"override,omitempty"`
 	// Mask the unit so that nothing can start it. Requires state: stopped.
-	Masked        bool `protobuf:"varint,7,opt,name=masked,proto3" json:"masked,omitempty"`
+	Masked bool `protobuf:"varint,7,opt,name=masked,proto3" json:"masked,omitempty"`
+	// Ports on other machines that must accept connections before the service is initialized or started for the first time.
+	WaitFor []*ServiceDependency `protobuf:"bytes,8,rep,name=wait_for,json=waitFor,proto3" json:"wait_for,omitempty"`
+	// A command that creates the service's data before its first start.
+	Initialize    *ServiceInitializer `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1622,6 +1646,168 @@ func (x *Service) GetMasked() bool {
 	return false
 }
 
+func (x *Service) GetWaitFor() []*ServiceDependency {
+	if x != nil {
+		return x.WaitFor
+	}
+	return nil
+}
+
+func (x *Service) GetInitialize() *ServiceInitializer {
+	if x != nil {
+		return x.Initialize
+	}
+	return nil
+}
+
+// ServiceDependency is a TCP port that a service waits for.
+type ServiceDependency struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pool in which at least one machine must accept connections. If it is the service's own pool, each machine waits for the
+	// one with the next lower number, so they start in order.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The TCP port.
+	Port          uint32 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceDependency) Reset() {
+	*x = ServiceDependency{}
+	mi := &file_provisionr_v1_assumptions_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceDependency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceDependency) ProtoMessage() {}
+
+func (x *ServiceDependency) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_assumptions_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceDependency.ProtoReflect.Descriptor instead.
+func (*ServiceDependency) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_assumptions_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ServiceDependency) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *ServiceDependency) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+// ServiceInitializer creates a service's data, for example by formatting a NameNode. It never runs on existing data.
+type ServiceInitializer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The command and its arguments. Runs without a shell, after packages, files and waitFor.
+	Command []string `protobuf:"bytes,1,rep,name=command,proto3" json:"command,omitempty"`
+	// The directory or file that the command fills. The command runs only if this path is missing or an empty directory.
+	Creates string `protobuf:"bytes,2,opt,name=creates,proto3" json:"creates,omitempty"`
+	// The account that runs the command. Default: root.
+	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
+	// Either pool or machine. With pool, the command runs once in the pool's life, on its first machine; if that machine later has
+	// no data, the service is not started. With machine, it runs on every machine that has no data. Default: pool.
+	OncePer string `protobuf:"bytes,4,opt,name=once_per,json=oncePer,proto3" json:"once_per,omitempty"`
+	// Increase this number to let a command with oncePer: pool run once more, after its data was lost for good.
+	Epoch uint32 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The time limit of the command. Default: 600s.
+	Timeout       *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceInitializer) Reset() {
+	*x = ServiceInitializer{}
+	mi := &file_provisionr_v1_assumptions_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceInitializer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceInitializer) ProtoMessage() {}
+
+func (x *ServiceInitializer) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_assumptions_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceInitializer.ProtoReflect.Descriptor instead.
+func (*ServiceInitializer) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_assumptions_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ServiceInitializer) GetCommand() []string {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *ServiceInitializer) GetCreates() string {
+	if x != nil {
+		return x.Creates
+	}
+	return ""
+}
+
+func (x *ServiceInitializer) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ServiceInitializer) GetOncePer() string {
+	if x != nil {
+		return x.OncePer
+	}
+	return ""
+}
+
+func (x *ServiceInitializer) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ServiceInitializer) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
 var File_provisionr_v1_assumptions_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_assumptions_proto_rawDesc = "" +
@@ -1646,11 +1832,12 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12'\n" +
 	"\n" +
 	"repository\x18\x05 \x01(\tB\a\xbaH\x04r\x02\x18?R\n" +
-	"repository\"\xa5\x03\n" +
+	"repository\"\xdc\x03\n" +
 	"\bDownload\x12D\n" +
 	"\x04path\x18\x01 \x01(\tB0\xbaH-\xc8\x01\x01r(\x18\x80\b2#^/([^/\\x00-\\x1f]+/)*[^/\\x00-\\x1f]+$R\x04path\x128\n" +
 	"\x04urls\x18\x02 \x03(\tB$\xbaH!\x92\x01\x1e\b\x01\x10\b\"\x18r\x16\x18\x80\x102\x11^https?://[^\\s]+$R\x04urls\x120\n" +
-	"\x06sha256\x18\x03 \x01(\tB\x18\xbaH\x15\xc8\x01\x01r\x102\x0e^[0-9a-f]{64}$R\x06sha256\x12,\n" +
+	"\x06sha256\x18\x03 \x01(\tB\x18\xbaH\x15r\x132\x11^([0-9a-f]{64})?$R\x06sha256\x125\n" +
+	"\x06sha512\x18\t \x01(\tB\x1d\xbaH\x16r\x142\x12^([0-9a-f]{128})?$\xb0\xed\x18\x05R\x06sha512\x12,\n" +
 	"\x04mode\x18\x04 \x01(\tB\x18\xbaH\x15r\x132\x11^(0?[0-7]{3,4})?$R\x04mode\x12?\n" +
 	"\x05owner\x18\x05 \x01(\tB)\xbaH&r$2\"^([A-Za-z_][A-Za-z0-9_.-]{0,31})?$R\x05owner\x12?\n" +
 	"\x05group\x18\x06 \x01(\tB)\xbaH&r$2\"^([A-Za-z_][A-Za-z0-9_.-]{0,31})?$R\x05group\x12\x18\n" +
@@ -1671,7 +1858,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\ffile.content\x12Igive exactly one of content, template, secret, link, directory and absent\x1a\xac\x01(has(this.content) ? 1 : 0) + (has(this.template) ? 1 : 0) + (this.secret != '' ? 1 : 0) + (this.link != '' ? 1 : 0) + (this.directory ? 1 : 0) + (this.absent ? 1 : 0) == 1B\n" +
 	"\n" +
 	"\b_contentB\v\n" +
-	"\t_template\"\xb5\x04\n" +
+	"\t_template\"\xb6\x05\n" +
 	"\vUserAccount\x127\n" +
 	"\x04name\x18\x01 \x01(\tB#\xbaH \xc8\x01\x01r\x1b2\x19^[a-z_][a-z0-9_.-]{0,31}$R\x04name\x12-\n" +
 	"\bssh_keys\x18\x02 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10@\"\br\x06\x10\x01(\x80\x80\x01R\asshKeys\x12\x14\n" +
@@ -1685,7 +1872,11 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\x04sudo\x18\n" +
 	" \x03(\tB!\xbaH\x1e\x92\x01\x1b\x10 \"\x17r\x15\x18\x80\x042\x10^/[^\\x00-\\x1f]+$R\x04sudo\x12\x16\n" +
 	"\x06system\x18\v \x01(\bR\x06system\x120\n" +
-	"\x0eexclusive_keys\x18\f \x01(\bB\x04\xb0\xed\x18\x05H\x01R\rexclusiveKeys\x88\x01\x01B\x06\n" +
+	"\x0eexclusive_keys\x18\f \x01(\bB\x04\xb0\xed\x18\x05H\x01R\rexclusiveKeys\x88\x01\x01\x12D\n" +
+	"\x06limits\x18\r \x03(\v2&.provisionr.v1.UserAccount.LimitsEntryB\x04\xb0\xed\x18\x05R\x06limits\x1a9\n" +
+	"\vLimitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
 	"\x04_uidB\x11\n" +
 	"\x0f_exclusive_keys\"\x9c\x01\n" +
 	"\x05Group\x127\n" +
@@ -1764,7 +1955,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\bprotocol\x18\x02 \x01(\tB\x11\xbaH\x0er\fR\x00R\x03tcpR\x03udpR\bprotocol\x12@\n" +
 	"\x05ports\x18\x03 \x03(\tB*\xbaH'\x92\x01$\b\x01\x10@\"\x1er\x1c2\x1a^[0-9]{1,5}(-[0-9]{1,5})?$R\x05ports\x12'\n" +
 	"\x04from\x18\x04 \x03(\tB\x13\xbaH\x10\x92\x01\r\b\x01\x10@\"\ar\x05\x10\x01\x18\x80\x01R\x04from\x12\x12\n" +
-	"\x04drop\x18\x05 \x01(\bR\x04drop\"\xd6\x02\n" +
+	"\x04drop\x18\x05 \x01(\bR\x04drop\"\xea\x03\n" +
 	"\aService\x124\n" +
 	"\x04name\x18\x01 \x01(\tB \xbaH\x1d\xc8\x01\x01r\x18\x18\xff\x012\x13^[A-Za-z0-9:_.@-]+$R\x04name\x12/\n" +
 	"\x05state\x18\x02 \x01(\tB\x19\xbaH\x16r\x14R\x00R\arunningR\astoppedR\x05state\x12\x1d\n" +
@@ -1773,12 +1964,27 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"restart_on\x18\x04 \x03(\tB\x13\xbaH\x10\x92\x01\r\x10@\"\tr\a2\x05^/.+$R\trestartOn\x12(\n" +
 	"\acontent\x18\x05 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04H\x01R\acontent\x88\x01\x01\x12*\n" +
 	"\boverride\x18\x06 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04H\x02R\boverride\x88\x01\x01\x12\x16\n" +
-	"\x06masked\x18\a \x01(\bR\x06maskedB\n" +
+	"\x06masked\x18\a \x01(\bR\x06masked\x12I\n" +
+	"\bwait_for\x18\b \x03(\v2 .provisionr.v1.ServiceDependencyB\f\xbaH\x05\x92\x01\x02\x10\b\xb0\xed\x18\x05R\awaitFor\x12G\n" +
+	"\n" +
+	"initialize\x18\t \x01(\v2!.provisionr.v1.ServiceInitializerB\x04\xb0\xed\x18\x05R\n" +
+	"initializeB\n" +
 	"\n" +
 	"\b_enabledB\n" +
 	"\n" +
 	"\b_contentB\v\n" +
-	"\t_overrideBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\t_override\"T\n" +
+	"\x11ServiceDependency\x12\x1e\n" +
+	"\x04pool\x18\x01 \x01(\tB\n" +
+	"\xbaH\a\xc8\x01\x01r\x02\x18?R\x04pool\x12\x1f\n" +
+	"\x04port\x18\x02 \x01(\rB\v\xbaH\b*\x06\x18\xff\xff\x03(\x01R\x04port\"\xb6\x02\n" +
+	"\x12ServiceInitializer\x12+\n" +
+	"\acommand\x18\x01 \x03(\tB\x11\xbaH\x0e\x92\x01\v\b\x01\x10@\"\x05r\x03(\x80 R\acommand\x12%\n" +
+	"\acreates\x18\x02 \x01(\tB\v\xbaH\b\xc8\x01\x01r\x03\x18\x80\bR\acreates\x12=\n" +
+	"\x04user\x18\x03 \x01(\tB)\xbaH&r$2\"^([A-Za-z_][A-Za-z0-9_.-]{0,31})?$R\x04user\x121\n" +
+	"\bonce_per\x18\x04 \x01(\tB\x16\xbaH\x13r\x11R\x00R\x04poolR\amachineR\aoncePer\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x12D\n" +
+	"\atimeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationB\x0f\xbaH\f\xaa\x01\t\"\x03\b\xdc\v2\x02\b\x01R\atimeoutBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_assumptions_proto_rawDescOnce sync.Once
@@ -1792,7 +1998,7 @@ func file_provisionr_v1_assumptions_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_assumptions_proto_rawDescData
 }
 
-var file_provisionr_v1_assumptions_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_provisionr_v1_assumptions_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_provisionr_v1_assumptions_proto_goTypes = []any{
 	(*Repository)(nil),          // 0: provisionr.v1.Repository
 	(*Package)(nil),             // 1: provisionr.v1.Package
@@ -1813,20 +2019,27 @@ var file_provisionr_v1_assumptions_proto_goTypes = []any{
 	(*EgressRule)(nil),          // 16: provisionr.v1.EgressRule
 	(*FirewallRule)(nil),        // 17: provisionr.v1.FirewallRule
 	(*Service)(nil),             // 18: provisionr.v1.Service
-	nil,                         // 19: provisionr.v1.Ssh.SettingsEntry
-	(*durationpb.Duration)(nil), // 20: google.protobuf.Duration
+	(*ServiceDependency)(nil),   // 19: provisionr.v1.ServiceDependency
+	(*ServiceInitializer)(nil),  // 20: provisionr.v1.ServiceInitializer
+	nil,                         // 21: provisionr.v1.UserAccount.LimitsEntry
+	nil,                         // 22: provisionr.v1.Ssh.SettingsEntry
+	(*durationpb.Duration)(nil), // 23: google.protobuf.Duration
 }
 var file_provisionr_v1_assumptions_proto_depIdxs = []int32{
-	19, // 0: provisionr.v1.Ssh.settings:type_name -> provisionr.v1.Ssh.SettingsEntry
-	11, // 1: provisionr.v1.Networking.routes:type_name -> provisionr.v1.Route
-	20, // 2: provisionr.v1.Ntp.max_offset:type_name -> google.protobuf.Duration
-	17, // 3: provisionr.v1.Firewall.rules:type_name -> provisionr.v1.FirewallRule
-	16, // 4: provisionr.v1.Firewall.egress:type_name -> provisionr.v1.EgressRule
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	21, // 0: provisionr.v1.UserAccount.limits:type_name -> provisionr.v1.UserAccount.LimitsEntry
+	22, // 1: provisionr.v1.Ssh.settings:type_name -> provisionr.v1.Ssh.SettingsEntry
+	11, // 2: provisionr.v1.Networking.routes:type_name -> provisionr.v1.Route
+	23, // 3: provisionr.v1.Ntp.max_offset:type_name -> google.protobuf.Duration
+	17, // 4: provisionr.v1.Firewall.rules:type_name -> provisionr.v1.FirewallRule
+	16, // 5: provisionr.v1.Firewall.egress:type_name -> provisionr.v1.EgressRule
+	19, // 6: provisionr.v1.Service.wait_for:type_name -> provisionr.v1.ServiceDependency
+	20, // 7: provisionr.v1.Service.initialize:type_name -> provisionr.v1.ServiceInitializer
+	23, // 8: provisionr.v1.ServiceInitializer.timeout:type_name -> google.protobuf.Duration
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_assumptions_proto_init() }
@@ -1845,7 +2058,7 @@ func file_provisionr_v1_assumptions_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_assumptions_proto_rawDesc), len(file_provisionr_v1_assumptions_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -35,6 +35,8 @@ type Pool struct {
 	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// The desired state of the pool.
 	Spec *PoolSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The services that were initialized once for this pool. Output only.
+	Initializations []*Initialization `protobuf:"bytes,17,rep,name=initializations,proto3" json:"initializations,omitempty"`
 	// The observed state of the pool. Output only.
 	Status *PoolStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	// The progress of the current generation. Output only.
@@ -99,6 +101,13 @@ func (x *Pool) GetMetadata() *Metadata {
 func (x *Pool) GetSpec() *PoolSpec {
 	if x != nil {
 		return x.Spec
+	}
+	return nil
+}
+
+func (x *Pool) GetInitializations() []*Initialization {
+	if x != nil {
+		return x.Initializations
 	}
 	return nil
 }
@@ -253,6 +262,78 @@ func (x *Rollout) GetTop() uint32 {
 	return 0
 }
 
+// Initialization records that a machine runs, or has run, a service's initialize command for its pool.
+type Initialization struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The unit name.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Epoch   uint32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The machine's ID.
+	Machine string `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
+	// When the data was known to exist. Unset until then.
+	Completed     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=completed,proto3" json:"completed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Initialization) Reset() {
+	*x = Initialization{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Initialization) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Initialization) ProtoMessage() {}
+
+func (x *Initialization) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Initialization.ProtoReflect.Descriptor instead.
+func (*Initialization) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Initialization) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *Initialization) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Initialization) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *Initialization) GetCompleted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Completed
+	}
+	return nil
+}
+
 // Revision is a pool's spec at one generation. The latest 20 are kept, plus any that machines still use.
 type Revision struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -270,7 +351,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +363,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +376,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Revision) GetPool() string {
@@ -347,6 +428,9 @@ type PoolSpec struct {
 	Size uint32 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
 	// How many machines must be ready for the pool to be ready. Default: size.
 	MinSize *uint32 `protobuf:"varint,2,opt,name=min_size,json=minSize,proto3,oneof" json:"min_size,omitempty"`
+	// The name of an earlier pool in the same file whose spec this one inherits, except for its size, DNS names and roles. It is
+	// resolved when the file is read, and never stored.
+	Extends string `protobuf:"bytes,72,opt,name=extends,proto3" json:"extends,omitempty"`
 	// The name of the Provider that supplies the machines. Default: local.
 	Provider string `protobuf:"bytes,3,opt,name=provider,proto3" json:"provider,omitempty"`
 	// The name of the DNS Zone that contains the machines' names. Default: the zone named default.
@@ -409,6 +493,11 @@ type PoolSpec struct {
 	Ssh *Ssh `protobuf:"bytes,42,opt,name=ssh,proto3" json:"ssh,omitempty"`
 	// Kernel parameters, keyed by name, for example vm.swappiness.
 	Sysctl map[string]string `protobuf:"bytes,43,rep,name=sysctl,proto3" json:"sysctl,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The kernel's use of transparent huge pages: always, madvise or never. Default: the image's setting.
+	TransparentHugePages string `protobuf:"bytes,70,opt,name=transparent_huge_pages,json=transparentHugePages,proto3" json:"transparent_huge_pages,omitempty"`
+	// On a local provider, ignore what a container cannot have instead of rejecting it: sysctl other than net.*,
+	// transparentHugePages, modules, swap, filesystems and data disks. One manifest then serves both trials and real machines.
+	SkipInContainers bool `protobuf:"varint,71,opt,name=skip_in_containers,json=skipInContainers,proto3" json:"skip_in_containers,omitempty"`
 	// Kernel modules to load or block.
 	Modules []*KernelModule `protobuf:"bytes,44,rep,name=modules,proto3" json:"modules,omitempty"`
 	// The time zone, for example Europe/Berlin. Default: the image's setting.
@@ -442,7 +531,7 @@ type PoolSpec struct {
 
 func (x *PoolSpec) Reset() {
 	*x = PoolSpec{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +543,7 @@ func (x *PoolSpec) String() string {
 func (*PoolSpec) ProtoMessage() {}
 
 func (x *PoolSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +556,7 @@ func (x *PoolSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSpec.ProtoReflect.Descriptor instead.
 func (*PoolSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PoolSpec) GetSize() uint32 {
@@ -482,6 +571,13 @@ func (x *PoolSpec) GetMinSize() uint32 {
 		return *x.MinSize
 	}
 	return 0
+}
+
+func (x *PoolSpec) GetExtends() string {
+	if x != nil {
+		return x.Extends
+	}
+	return ""
 }
 
 func (x *PoolSpec) GetProvider() string {
@@ -687,6 +783,20 @@ func (x *PoolSpec) GetSysctl() map[string]string {
 	return nil
 }
 
+func (x *PoolSpec) GetTransparentHugePages() string {
+	if x != nil {
+		return x.TransparentHugePages
+	}
+	return ""
+}
+
+func (x *PoolSpec) GetSkipInContainers() bool {
+	if x != nil {
+		return x.SkipInContainers
+	}
+	return false
+}
+
 func (x *PoolSpec) GetModules() []*KernelModule {
 	if x != nil {
 		return x.Modules
@@ -793,7 +903,7 @@ type PoolEndpoint struct {
 
 func (x *PoolEndpoint) Reset() {
 	*x = PoolEndpoint{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +915,7 @@ func (x *PoolEndpoint) String() string {
 func (*PoolEndpoint) ProtoMessage() {}
 
 func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +928,7 @@ func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolEndpoint.ProtoReflect.Descriptor instead.
 func (*PoolEndpoint) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PoolEndpoint) GetService() string {
@@ -855,7 +965,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +977,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +990,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -921,7 +1031,7 @@ type Hardware struct {
 
 func (x *Hardware) Reset() {
 	*x = Hardware{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1043,7 @@ func (x *Hardware) String() string {
 func (*Hardware) ProtoMessage() {}
 
 func (x *Hardware) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1056,7 @@ func (x *Hardware) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hardware.ProtoReflect.Descriptor instead.
 func (*Hardware) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Hardware) GetCpus() uint32 {
@@ -1024,7 +1134,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1146,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1159,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Disk) GetSizeGib() uint32 {
@@ -1124,7 +1234,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1246,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1259,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Image) GetId() string {
@@ -1238,7 +1348,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1360,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1373,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Placement) GetZones() []string {
@@ -1356,7 +1466,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1478,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1491,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Spot) GetMaxPrice() string {
@@ -1404,6 +1514,8 @@ type Safety struct {
 	// How many machines may be out of service before Provisionr stops interrupting healthy ones. Default: a quarter of size, at
 	// least 1.
 	MaxUnavailable *uint32 `protobuf:"varint,1,opt,name=max_unavailable,json=maxUnavailable,proto3,oneof" json:"max_unavailable,omitempty"`
+	// Refuse to shrink the pool below this many machines, for example the replication factor of its data.
+	KeepAtLeast uint32 `protobuf:"varint,17,opt,name=keep_at_least,json=keepAtLeast,proto3" json:"keep_at_least,omitempty"`
 	// Do not replace unreachable machines automatically.
 	RepairDisabled bool `protobuf:"varint,2,opt,name=repair_disabled,json=repairDisabled,proto3" json:"repair_disabled,omitempty"`
 	// How long an agent must be disconnected before its machine may be replaced. Default: 120s.
@@ -1422,7 +1534,7 @@ type Safety struct {
 
 func (x *Safety) Reset() {
 	*x = Safety{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1434,7 +1546,7 @@ func (x *Safety) String() string {
 func (*Safety) ProtoMessage() {}
 
 func (x *Safety) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1447,12 +1559,19 @@ func (x *Safety) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Safety.ProtoReflect.Descriptor instead.
 func (*Safety) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Safety) GetMaxUnavailable() uint32 {
 	if x != nil && x.MaxUnavailable != nil {
 		return *x.MaxUnavailable
+	}
+	return 0
+}
+
+func (x *Safety) GetKeepAtLeast() uint32 {
+	if x != nil {
+		return x.KeepAtLeast
 	}
 	return 0
 }
@@ -1498,14 +1617,17 @@ type VerifyPolicy struct {
 	// Assumptions that do not block readiness when they cannot be checked, for example clock.
 	Unprovable []string `protobuf:"bytes,1,rep,name=unprovable,proto3" json:"unprovable,omitempty"`
 	// Named sets of additional proofs. The only profile is hadoop.
-	Profiles      []string `protobuf:"bytes,2,rep,name=profiles,proto3" json:"profiles,omitempty"`
+	Profiles []string `protobuf:"bytes,2,rep,name=profiles,proto3" json:"profiles,omitempty"`
+	// The directory with Hadoop's *-site.xml files. With it, the hadoop profile also proves the daemons' names, limits, disks and
+	// ports, and the kernel's settings.
+	HadoopConfig  string `protobuf:"bytes,3,opt,name=hadoop_config,json=hadoopConfig,proto3" json:"hadoop_config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VerifyPolicy) Reset() {
 	*x = VerifyPolicy{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1639,7 @@ func (x *VerifyPolicy) String() string {
 func (*VerifyPolicy) ProtoMessage() {}
 
 func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1652,7 @@ func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPolicy.ProtoReflect.Descriptor instead.
 func (*VerifyPolicy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VerifyPolicy) GetUnprovable() []string {
@@ -1545,6 +1667,13 @@ func (x *VerifyPolicy) GetProfiles() []string {
 		return x.Profiles
 	}
 	return nil
+}
+
+func (x *VerifyPolicy) GetHadoopConfig() string {
+	if x != nil {
+		return x.HadoopConfig
+	}
+	return ""
 }
 
 // PoolStatus is the observed state of a pool, computed from its machines on each read.
@@ -1568,7 +1697,7 @@ type PoolStatus struct {
 
 func (x *PoolStatus) Reset() {
 	*x = PoolStatus{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1709,7 @@ func (x *PoolStatus) String() string {
 func (*PoolStatus) ProtoMessage() {}
 
 func (x *PoolStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1722,7 @@ func (x *PoolStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolStatus.ProtoReflect.Descriptor instead.
 func (*PoolStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PoolStatus) GetReady() uint32 {
@@ -1642,7 +1771,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xf3\x02\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xc2\x03\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -1650,7 +1779,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tB\v\xbaH\br\x06\n" +
 	"\x04PoolR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x123\n" +
-	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.PoolSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x121\n" +
+	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.PoolSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x12M\n" +
+	"\x0finitializations\x18\x11 \x03(\v2\x1d.provisionr.v1.InitializationB\x04\xb0\xed\x18\x05R\x0finitializations\x121\n" +
 	"\x06status\x18\x05 \x01(\v2\x19.provisionr.v1.PoolStatusR\x06status\x126\n" +
 	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
 	"\x05fleet\x18\n" +
@@ -1666,7 +1796,12 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06failed\x18\b \x01(\tR\x06failed\x12\x12\n" +
 	"\x04away\x18\t \x03(\rR\x04away\x12\x10\n" +
 	"\x03top\x18\n" +
-	" \x01(\rR\x03top\"\xde\x01\n" +
+	" \x01(\rR\x03top\"\x94\x01\n" +
+	"\x0eInitialization\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
+	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xde\x01\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -1675,10 +1810,11 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x04spec\x18\x03 \x01(\v2\x17.provisionr.v1.PoolSpecR\x04spec\x12*\n" +
 	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12-\n" +
 	"\x06caller\x18\x05 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12\x16\n" +
-	"\x06proven\x18\x06 \x01(\bR\x06proven\"\x86\x15\n" +
+	"\x06proven\x18\x06 \x01(\bR\x06proven\"\xb5\x16\n" +
 	"\bPoolSpec\x12\x1c\n" +
 	"\x04size\x18\x01 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12(\n" +
-	"\bmin_size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NH\x00R\aminSize\x88\x01\x01\x12#\n" +
+	"\bmin_size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NH\x00R\aminSize\x88\x01\x01\x12\x1e\n" +
+	"\aextends\x18H \x01(\tB\x04\xb0\xed\x18\x05R\aextends\x12#\n" +
 	"\bprovider\x18\x03 \x01(\tB\a\xbaH\x04r\x02\x18?R\bprovider\x12\x1b\n" +
 	"\x04zone\x18\x04 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04zone\x12!\n" +
 	"\anetwork\x18\x05 \x01(\tB\a\xbaH\x04r\x02\x18?R\anetwork\x126\n" +
@@ -1710,7 +1846,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\tdownloads\x18( \x03(\v2\x17.provisionr.v1.DownloadB\t\xbaH\x06\x92\x01\x03\x10\xc8\x01R\tdownloads\x127\n" +
 	"\x06groups\x18) \x03(\v2\x14.provisionr.v1.GroupB\t\xbaH\x06\x92\x01\x03\x10\xc8\x01R\x06groups\x12$\n" +
 	"\x03ssh\x18* \x01(\v2\x12.provisionr.v1.SshR\x03ssh\x12\x82\x01\n" +
-	"\x06sysctl\x18+ \x03(\v2#.provisionr.v1.PoolSpec.SysctlEntryBE\xbaHB\x9a\x01?\x10\xc8\x01\"\"r 2\x1e^[a-z][A-Za-z0-9_.*/-]{1,127}$*\x16r\x14\x18\xff\x012\x0f^[^\\x00-\\x1f]+$R\x06sysctl\x12?\n" +
+	"\x06sysctl\x18+ \x03(\v2#.provisionr.v1.PoolSpec.SysctlEntryBE\xbaHB\x9a\x01?\x10\xc8\x01\"\"r 2\x1e^[a-z][A-Za-z0-9_.*/-]{1,127}$*\x16r\x14\x18\xff\x012\x0f^[^\\x00-\\x1f]+$R\x06sysctl\x12Y\n" +
+	"\x16transparent_huge_pages\x18F \x01(\tB#\xbaH\x1cr\x1aR\x00R\x06alwaysR\amadviseR\x05never\xb0\xed\x18\x05R\x14transparentHugePages\x122\n" +
+	"\x12skip_in_containers\x18G \x01(\bB\x04\xb0\xed\x18\x05R\x10skipInContainers\x12?\n" +
 	"\amodules\x18, \x03(\v2\x1b.provisionr.v1.KernelModuleB\b\xbaH\x05\x92\x01\x02\x10dR\amodules\x12L\n" +
 	"\btimezone\x18- \x01(\tB0\xbaH-r+\x18@2'^([A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*)?$R\btimezone\x123\n" +
 	"\x06locale\x18. \x01(\tB\x1b\xbaH\x18r\x16\x18@2\x12^[A-Za-z0-9_.@-]*$R\x06locale\x12'\n" +
@@ -1783,9 +1921,10 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\a_spread\"g\n" +
 	"\x04Spot\x12C\n" +
 	"\tmax_price\x18\x01 \x01(\tB&\xbaH#r!2\x1f^([0-9]{1,6}([.][0-9]{1,6})?)?$R\bmaxPrice\x12\x1a\n" +
-	"\bfallback\x18\x02 \x01(\bR\bfallback\"\xa9\x03\n" +
+	"\bfallback\x18\x02 \x01(\bR\bfallback\"\xdb\x03\n" +
 	"\x06Safety\x12,\n" +
-	"\x0fmax_unavailable\x18\x01 \x01(\rH\x00R\x0emaxUnavailable\x88\x01\x01\x12'\n" +
+	"\x0fmax_unavailable\x18\x01 \x01(\rH\x00R\x0emaxUnavailable\x88\x01\x01\x120\n" +
+	"\rkeep_at_least\x18\x11 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xb0\xed\x18\x05R\vkeepAtLeast\x12'\n" +
 	"\x0frepair_disabled\x18\x02 \x01(\bR\x0erepairDisabled\x12N\n" +
 	"\fsilent_after\x18\x03 \x01(\v2\x19.google.protobuf.DurationB\x10\xbaH\r\xaa\x01\n" +
 	"\"\x04\b\x80\xa3\x052\x02\b\x05R\vsilentAfter\x12P\n" +
@@ -1798,14 +1937,15 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\tmax_surge\x18\x06 \x01(\rB\b\xbaH\x05*\x03\x18\x90NH\x01R\bmaxSurge\x88\x01\x01B\x12\n" +
 	"\x10_max_unavailableB\f\n" +
 	"\n" +
-	"_max_surge\"n\n" +
+	"_max_surge\"\xa1\x01\n" +
 	"\fVerifyPolicy\x12*\n" +
 	"\n" +
 	"unprovable\x18\x01 \x03(\tB\n" +
 	"\xbaH\a\x92\x01\x04\x10@\x18\x01R\n" +
 	"unprovable\x122\n" +
 	"\bprofiles\x18\x02 \x03(\tB\x16\xbaH\x13\x92\x01\x10\x10\b\x18\x01\"\n" +
-	"r\bR\x06hadoopR\bprofiles\"\xa0\x01\n" +
+	"r\bR\x06hadoopR\bprofiles\x121\n" +
+	"\rhadoop_config\x18\x03 \x01(\tB\f\xbaH\x05r\x03\x18\x80\b\xb0\xed\x18\x05R\fhadoopConfig\"\xa0\x01\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
@@ -1828,104 +1968,107 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_pool_proto_rawDescData
 }
 
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*Pool)(nil),                  // 0: provisionr.v1.Pool
 	(*Rollout)(nil),               // 1: provisionr.v1.Rollout
-	(*Revision)(nil),              // 2: provisionr.v1.Revision
-	(*PoolSpec)(nil),              // 3: provisionr.v1.PoolSpec
-	(*PoolEndpoint)(nil),          // 4: provisionr.v1.PoolEndpoint
-	(*OperatingSystem)(nil),       // 5: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 6: provisionr.v1.Hardware
-	(*Disk)(nil),                  // 7: provisionr.v1.Disk
-	(*Image)(nil),                 // 8: provisionr.v1.Image
-	(*Placement)(nil),             // 9: provisionr.v1.Placement
-	(*Spot)(nil),                  // 10: provisionr.v1.Spot
-	(*Safety)(nil),                // 11: provisionr.v1.Safety
-	(*VerifyPolicy)(nil),          // 12: provisionr.v1.VerifyPolicy
-	(*PoolStatus)(nil),            // 13: provisionr.v1.PoolStatus
-	nil,                           // 14: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 15: provisionr.v1.PoolSpec.SysctlEntry
-	(*Metadata)(nil),              // 16: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 17: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
-	(*Caller)(nil),                // 19: provisionr.v1.Caller
-	(*Repository)(nil),            // 20: provisionr.v1.Repository
-	(*Package)(nil),               // 21: provisionr.v1.Package
-	(*File)(nil),                  // 22: provisionr.v1.File
-	(*UserAccount)(nil),           // 23: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 24: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 25: provisionr.v1.Firewall
-	(*Service)(nil),               // 26: provisionr.v1.Service
-	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
-	(*Jobs)(nil),                  // 28: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 29: provisionr.v1.Scaling
-	(*Download)(nil),              // 30: provisionr.v1.Download
-	(*Group)(nil),                 // 31: provisionr.v1.Group
-	(*Ssh)(nil),                   // 32: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 33: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 34: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 35: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 36: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 37: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 38: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 39: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 40: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 41: provisionr.v1.Check
+	(*Initialization)(nil),        // 2: provisionr.v1.Initialization
+	(*Revision)(nil),              // 3: provisionr.v1.Revision
+	(*PoolSpec)(nil),              // 4: provisionr.v1.PoolSpec
+	(*PoolEndpoint)(nil),          // 5: provisionr.v1.PoolEndpoint
+	(*OperatingSystem)(nil),       // 6: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 7: provisionr.v1.Hardware
+	(*Disk)(nil),                  // 8: provisionr.v1.Disk
+	(*Image)(nil),                 // 9: provisionr.v1.Image
+	(*Placement)(nil),             // 10: provisionr.v1.Placement
+	(*Spot)(nil),                  // 11: provisionr.v1.Spot
+	(*Safety)(nil),                // 12: provisionr.v1.Safety
+	(*VerifyPolicy)(nil),          // 13: provisionr.v1.VerifyPolicy
+	(*PoolStatus)(nil),            // 14: provisionr.v1.PoolStatus
+	nil,                           // 15: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 16: provisionr.v1.PoolSpec.SysctlEntry
+	(*Metadata)(nil),              // 17: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 18: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*Caller)(nil),                // 20: provisionr.v1.Caller
+	(*Repository)(nil),            // 21: provisionr.v1.Repository
+	(*Package)(nil),               // 22: provisionr.v1.Package
+	(*File)(nil),                  // 23: provisionr.v1.File
+	(*UserAccount)(nil),           // 24: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 25: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 26: provisionr.v1.Firewall
+	(*Service)(nil),               // 27: provisionr.v1.Service
+	(*durationpb.Duration)(nil),   // 28: google.protobuf.Duration
+	(*Jobs)(nil),                  // 29: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 30: provisionr.v1.Scaling
+	(*Download)(nil),              // 31: provisionr.v1.Download
+	(*Group)(nil),                 // 32: provisionr.v1.Group
+	(*Ssh)(nil),                   // 33: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 34: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 35: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 36: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 37: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 38: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 39: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 40: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 41: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 42: provisionr.v1.Check
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	16, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
-	3,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
-	13, // 2: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
-	1,  // 3: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	17, // 4: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	18, // 5: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	3,  // 6: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	18, // 7: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	19, // 8: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	5,  // 9: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	6,  // 10: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	8,  // 11: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	9,  // 12: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	20, // 13: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	21, // 14: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	22, // 15: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	23, // 16: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	24, // 17: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	25, // 18: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	26, // 19: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	14, // 20: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	10, // 21: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	27, // 22: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	27, // 23: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	28, // 24: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	29, // 25: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	11, // 26: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	12, // 27: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	30, // 28: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	31, // 29: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	32, // 30: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	15, // 31: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	33, // 32: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	34, // 33: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	35, // 34: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	36, // 35: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	37, // 36: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	38, // 37: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	39, // 38: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	4,  // 39: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	40, // 40: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	41, // 41: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	7,  // 42: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	7,  // 43: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	27, // 44: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	27, // 45: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	27, // 46: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	17, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	4,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
+	2,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
+	14, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
+	1,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
+	18, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	19, // 6: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	19, // 7: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	4,  // 8: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	19, // 9: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	20, // 10: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	6,  // 11: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	7,  // 12: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	9,  // 13: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	10, // 14: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	21, // 15: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	22, // 16: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	23, // 17: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	24, // 18: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	25, // 19: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	26, // 20: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	27, // 21: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	15, // 22: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	11, // 23: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	28, // 24: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	28, // 25: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	29, // 26: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	30, // 27: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	12, // 28: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	13, // 29: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	31, // 30: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	32, // 31: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	33, // 32: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	16, // 33: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	34, // 34: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	35, // 35: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	36, // 36: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	37, // 37: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	38, // 38: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	39, // 39: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	40, // 40: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	5,  // 41: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	41, // 42: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	42, // 43: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	8,  // 44: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	8,  // 45: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	28, // 46: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	28, // 47: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	28, // 48: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -1939,16 +2082,16 @@ func file_provisionr_v1_pool_proto_init() {
 	file_provisionr_v1_access_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
-	file_provisionr_v1_pool_proto_msgTypes[3].OneofWrappers = []any{}
-	file_provisionr_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
-	file_provisionr_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[4].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

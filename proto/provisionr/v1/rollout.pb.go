@@ -49,8 +49,10 @@ type RolloutPolicy struct {
 	// A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's
 	// aliases and SRV records. Runs without a shell.
 	BeforeLeaving []string `protobuf:"bytes,9,rep,name=before_leaving,json=beforeLeaving,proto3" json:"before_leaving,omitempty"`
+	// Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes.
+	MustDrain bool `protobuf:"varint,17,opt,name=must_drain,json=mustDrain,proto3" json:"must_drain,omitempty"`
 	// The time limit for beforeLeaving and for workflows that run before a machine is removed or replaced. When it expires, the
-	// operation proceeds anyway. Default: 300s.
+	// operation proceeds anyway, unless mustDrain is set. Default: 300s.
 	LeaveWithin   *durationpb.Duration `protobuf:"bytes,10,opt,name=leave_within,json=leaveWithin,proto3" json:"leave_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -147,6 +149,13 @@ func (x *RolloutPolicy) GetBeforeLeaving() []string {
 		return x.BeforeLeaving
 	}
 	return nil
+}
+
+func (x *RolloutPolicy) GetMustDrain() bool {
+	if x != nil {
+		return x.MustDrain
+	}
+	return false
 }
 
 func (x *RolloutPolicy) GetLeaveWithin() *durationpb.Duration {
@@ -354,7 +363,7 @@ var File_provisionr_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/rollout.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\"\xd3\x04\n" +
+	"\x1bprovisionr/v1/rollout.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\"\xf2\x04\n" +
 	"\rRolloutPolicy\x12I\n" +
 	"\x05waves\x18\x01 \x03(\tB3\xbaH0\x92\x01-\x10\x10\")r'2%^([1-9][0-9]{0,4}|[1-9][0-9]?%|100%)$R\x05waves\x12\x14\n" +
 	"\x05pause\x18\x02 \x01(\bR\x05pause\x12J\n" +
@@ -368,7 +377,9 @@ const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\awindows\x18\x06 \x03(\v2\x15.provisionr.v1.WindowB\b\xbaH\x05\x92\x01\x02\x10\x10R\awindows\x12#\n" +
 	"\x04last\x18\a \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\x04last\x120\n" +
 	"\x0fmembers_at_once\x18\b \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\rmembersAtOnce\x126\n" +
-	"\x0ebefore_leaving\x18\t \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\rbeforeLeaving\x12N\n" +
+	"\x0ebefore_leaving\x18\t \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\rbeforeLeaving\x12\x1d\n" +
+	"\n" +
+	"must_drain\x18\x11 \x01(\bR\tmustDrain\x12N\n" +
 	"\fleave_within\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\x10\xbaH\r\xaa\x01\n" +
 	"\"\x04\b\x80\xa3\x052\x02\b\x01R\vleaveWithin\"\x97\x02\n" +

@@ -192,6 +192,7 @@ type Command struct {
 	//	*Command_SteerRollout
 	//	*Command_ReplaceMachine
 	//	*Command_RemoveMachine
+	//	*Command_InitializeService
 	//	*Command_Revoke
 	//	*Command_SetRecord
 	//	*Command_StartRun
@@ -572,6 +573,15 @@ func (x *Command) GetRemoveMachine() *RemoveMachine {
 	return nil
 }
 
+func (x *Command) GetInitializeService() *InitializeService {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_InitializeService); ok {
+			return x.InitializeService
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRevoke() *Revoke {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_Revoke); ok {
@@ -824,6 +834,10 @@ type Command_RemoveMachine struct {
 	RemoveMachine *RemoveMachine `protobuf:"bytes,36,opt,name=remove_machine,json=removeMachine,proto3,oneof"`
 }
 
+type Command_InitializeService struct {
+	InitializeService *InitializeService `protobuf:"bytes,97,opt,name=initialize_service,json=initializeService,proto3,oneof"`
+}
+
 type Command_Revoke struct {
 	Revoke *Revoke `protobuf:"bytes,37,opt,name=revoke,proto3,oneof"`
 }
@@ -935,6 +949,8 @@ func (*Command_SteerRollout) isCommand_Kind() {}
 func (*Command_ReplaceMachine) isCommand_Kind() {}
 
 func (*Command_RemoveMachine) isCommand_Kind() {}
+
+func (*Command_InitializeService) isCommand_Kind() {}
 
 func (*Command_Revoke) isCommand_Kind() {}
 
@@ -1229,6 +1245,75 @@ func (x *RemoveMember) GetName() string {
 	return ""
 }
 
+// InitializeService gives a machine the sole right to initialize a service for its pool, or records that the data exists.
+type InitializeService struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	Service       string                 `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
+	Epoch         uint32                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Completed     bool                   `protobuf:"varint,4,opt,name=completed,proto3" json:"completed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InitializeService) Reset() {
+	*x = InitializeService{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InitializeService) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InitializeService) ProtoMessage() {}
+
+func (x *InitializeService) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InitializeService.ProtoReflect.Descriptor instead.
+func (*InitializeService) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *InitializeService) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *InitializeService) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *InitializeService) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *InitializeService) GetCompleted() bool {
+	if x != nil {
+		return x.Completed
+	}
+	return false
+}
+
 // LoseMachines marks all machines requested from a provider as gone, without the provider's confirmation. If the provider lists
 // one of them later, it is deleted.
 type LoseMachines struct {
@@ -1240,7 +1325,7 @@ type LoseMachines struct {
 
 func (x *LoseMachines) Reset() {
 	*x = LoseMachines{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	mi := &file_raftlog_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1337,7 @@ func (x *LoseMachines) String() string {
 func (*LoseMachines) ProtoMessage() {}
 
 func (x *LoseMachines) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	mi := &file_raftlog_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1350,7 @@ func (x *LoseMachines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseMachines.ProtoReflect.Descriptor instead.
 func (*LoseMachines) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LoseMachines) GetProvider() string {
@@ -1287,7 +1372,7 @@ type ApplyObjects struct {
 
 func (x *ApplyObjects) Reset() {
 	*x = ApplyObjects{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[9]
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1384,7 @@ func (x *ApplyObjects) String() string {
 func (*ApplyObjects) ProtoMessage() {}
 
 func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[9]
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1397,7 @@ func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjects.ProtoReflect.Descriptor instead.
 func (*ApplyObjects) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApplyObjects) GetObjects() []*v1.Object {
@@ -1341,7 +1426,7 @@ type DeleteObject struct {
 
 func (x *DeleteObject) Reset() {
 	*x = DeleteObject{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1438,7 @@ func (x *DeleteObject) String() string {
 func (*DeleteObject) ProtoMessage() {}
 
 func (x *DeleteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1451,7 @@ func (x *DeleteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObject.ProtoReflect.Descriptor instead.
 func (*DeleteObject) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteObject) GetKind() string {
@@ -1393,7 +1478,7 @@ type ScalePool struct {
 
 func (x *ScalePool) Reset() {
 	*x = ScalePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1490,7 @@ func (x *ScalePool) String() string {
 func (*ScalePool) ProtoMessage() {}
 
 func (x *ScalePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1503,7 @@ func (x *ScalePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePool.ProtoReflect.Descriptor instead.
 func (*ScalePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScalePool) GetName() string {
@@ -1451,7 +1536,7 @@ type CreateMachine struct {
 
 func (x *CreateMachine) Reset() {
 	*x = CreateMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1548,7 @@ func (x *CreateMachine) String() string {
 func (*CreateMachine) ProtoMessage() {}
 
 func (x *CreateMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1561,7 @@ func (x *CreateMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMachine.ProtoReflect.Descriptor instead.
 func (*CreateMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateMachine) GetId() string {
@@ -1528,7 +1613,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1625,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1638,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HandOver) GetSlot() string {
@@ -1595,7 +1680,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1692,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1705,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -1648,7 +1733,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1745,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1758,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -1704,7 +1789,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1801,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1814,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -1765,7 +1850,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1862,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1875,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -1826,7 +1911,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +1923,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +1936,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EndTurn) GetId() string {
@@ -1896,7 +1981,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1993,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2006,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -1999,7 +2084,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2096,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2109,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -2051,7 +2136,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2148,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2161,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -2097,7 +2182,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2194,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2207,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -2147,7 +2232,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2244,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2257,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -2220,7 +2305,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2317,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2330,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -2268,7 +2353,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2365,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2378,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -2331,7 +2416,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2428,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2441,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -2409,7 +2494,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2506,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2519,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -2513,7 +2598,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2610,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2623,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -2574,7 +2659,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2671,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2684,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -2634,7 +2719,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2731,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2744,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -2700,7 +2785,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2797,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2810,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetPhase) GetId() string {
@@ -2825,7 +2910,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2922,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +2935,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BindKey) GetId() string {
@@ -2891,7 +2976,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2903,7 +2988,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2916,7 +3001,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Quarantine) GetId() string {
@@ -2943,7 +3028,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3040,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3053,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -3000,7 +3085,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3097,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3110,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -3072,7 +3157,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3084,7 +3169,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3097,7 +3182,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -3128,7 +3213,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3140,7 +3225,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3153,7 +3238,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Authority) GetId() string {
@@ -3207,7 +3292,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3219,7 +3304,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3232,7 +3317,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -3260,7 +3345,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3272,7 +3357,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3285,7 +3370,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -3336,7 +3421,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3348,7 +3433,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3361,7 +3446,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3395,7 +3480,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3492,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3505,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -3441,7 +3526,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3453,7 +3538,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3466,7 +3551,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -3487,7 +3572,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3584,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3597,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -3543,7 +3628,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3555,7 +3640,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3568,7 +3653,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -3612,7 +3697,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3709,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3722,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinToken) GetId() string {
@@ -3677,7 +3762,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3689,7 +3774,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3702,7 +3787,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -3723,7 +3808,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3735,7 +3820,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3748,7 +3833,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -3781,7 +3866,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3793,7 +3878,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3806,7 +3891,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3830,7 +3915,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3842,7 +3927,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3855,7 +3940,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Revocation) GetId() string {
@@ -3888,7 +3973,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +3985,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +3998,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -3934,7 +4019,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4031,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4044,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -3986,7 +4071,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4083,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4096,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -4032,7 +4117,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4044,7 +4129,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4057,7 +4142,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BootStage) GetId() string {
@@ -4096,7 +4181,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4193,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4206,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -4296,7 +4381,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4308,7 +4393,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4321,7 +4406,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4354,7 +4439,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4451,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4464,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -4437,7 +4522,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xfa\x17\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd0\x18\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -4483,7 +4568,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12E\n" +
 	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x04\xb0\xed\x18\x05H\x00R\fsteerRollout\x12K\n" +
 	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x04\xb0\xed\x18\x05H\x00R\x0ereplaceMachine\x12H\n" +
-	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x04\xb0\xed\x18\x05H\x00R\rremoveMachine\x122\n" +
+	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x04\xb0\xed\x18\x05H\x00R\rremoveMachine\x12T\n" +
+	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceB\x04\xb0\xed\x18\x05H\x00R\x11initializeService\x122\n" +
 	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeB\x04\xb0\xed\x18\x05H\x00R\x06revoke\x12<\n" +
 	"\n" +
 	"set_record\x18/ \x01(\v2\x15.raftlog.v1.SetRecordB\x04\xb0\xed\x18\x05H\x00R\tsetRecord\x129\n" +
@@ -4517,7 +4603,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\tPutMember\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\"\"\n" +
 	"\fRemoveMember\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"*\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"{\n" +
+	"\x11InitializeService\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\tR\amachine\x12\x18\n" +
+	"\aservice\x18\x02 \x01(\tR\aservice\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x1c\n" +
+	"\tcompleted\x18\x04 \x01(\bR\tcompleted\"*\n" +
 	"\fLoseMachines\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\"S\n" +
 	"\fApplyObjects\x12/\n" +
@@ -4777,7 +4868,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: raftlog.v1.Entry
 	(*Request)(nil),               // 1: raftlog.v1.Request
@@ -4787,192 +4878,194 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*InitCluster)(nil),           // 5: raftlog.v1.InitCluster
 	(*PutMember)(nil),             // 6: raftlog.v1.PutMember
 	(*RemoveMember)(nil),          // 7: raftlog.v1.RemoveMember
-	(*LoseMachines)(nil),          // 8: raftlog.v1.LoseMachines
-	(*ApplyObjects)(nil),          // 9: raftlog.v1.ApplyObjects
-	(*DeleteObject)(nil),          // 10: raftlog.v1.DeleteObject
-	(*ScalePool)(nil),             // 11: raftlog.v1.ScalePool
-	(*CreateMachine)(nil),         // 12: raftlog.v1.CreateMachine
-	(*HandOver)(nil),              // 13: raftlog.v1.HandOver
-	(*RecordNotice)(nil),          // 14: raftlog.v1.RecordNotice
-	(*AdoptMachine)(nil),          // 15: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),     // 16: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),             // 17: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),               // 18: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),          // 19: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),        // 20: raftlog.v1.ReplaceMachine
-	(*RemoveMachine)(nil),         // 21: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),            // 22: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),             // 23: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),            // 24: raftlog.v1.ExpirePool
-	(*StartRun)(nil),              // 25: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),           // 26: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),            // 27: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),            // 28: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),              // 29: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),           // 30: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),              // 31: raftlog.v1.SetPhase
-	(*BindKey)(nil),               // 32: raftlog.v1.BindKey
-	(*Quarantine)(nil),            // 33: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),           // 34: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),         // 35: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),           // 36: raftlog.v1.RecordEvent
-	(*Authority)(nil),             // 37: raftlog.v1.Authority
-	(*PutAuthority)(nil),          // 38: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),             // 39: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),          // 40: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),            // 41: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),         // 42: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),             // 43: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),           // 44: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),             // 45: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),          // 46: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),          // 47: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),       // 48: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),            // 49: raftlog.v1.Revocation
-	(*Revoke)(nil),                // 50: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),      // 51: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),         // 52: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),             // 53: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),        // 54: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 55: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),        // 56: raftlog.v1.AppliedRequest
-	nil,                           // 57: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                           // 58: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
-	(*v1.Caller)(nil),             // 60: provisionr.v1.Caller
-	(*v1.Version)(nil),            // 61: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),       // 62: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),            // 63: provisionr.v1.Cluster
-	(*v1.Object)(nil),             // 64: provisionr.v1.Object
-	(*v1.Member)(nil),             // 65: provisionr.v1.Member
-	(*v1.Notice)(nil),             // 66: provisionr.v1.Notice
-	(*v1.ScalingStatus)(nil),      // 67: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),        // 68: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 69: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 70: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 71: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 72: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 73: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 74: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 75: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 76: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 77: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 78: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 79: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 80: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),          // 81: provisionr.v1.JobStatus
+	(*InitializeService)(nil),     // 8: raftlog.v1.InitializeService
+	(*LoseMachines)(nil),          // 9: raftlog.v1.LoseMachines
+	(*ApplyObjects)(nil),          // 10: raftlog.v1.ApplyObjects
+	(*DeleteObject)(nil),          // 11: raftlog.v1.DeleteObject
+	(*ScalePool)(nil),             // 12: raftlog.v1.ScalePool
+	(*CreateMachine)(nil),         // 13: raftlog.v1.CreateMachine
+	(*HandOver)(nil),              // 14: raftlog.v1.HandOver
+	(*RecordNotice)(nil),          // 15: raftlog.v1.RecordNotice
+	(*AdoptMachine)(nil),          // 16: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),     // 17: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),             // 18: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),               // 19: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),          // 20: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),        // 21: raftlog.v1.ReplaceMachine
+	(*RemoveMachine)(nil),         // 22: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),            // 23: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),             // 24: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),            // 25: raftlog.v1.ExpirePool
+	(*StartRun)(nil),              // 26: raftlog.v1.StartRun
+	(*SeeTriggers)(nil),           // 27: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),            // 28: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),            // 29: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),              // 30: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),           // 31: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),              // 32: raftlog.v1.SetPhase
+	(*BindKey)(nil),               // 33: raftlog.v1.BindKey
+	(*Quarantine)(nil),            // 34: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),           // 35: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),         // 36: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),           // 37: raftlog.v1.RecordEvent
+	(*Authority)(nil),             // 38: raftlog.v1.Authority
+	(*PutAuthority)(nil),          // 39: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),             // 40: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),          // 41: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),            // 42: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),         // 43: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),             // 44: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),           // 45: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),             // 46: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),          // 47: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),          // 48: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),       // 49: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),            // 50: raftlog.v1.Revocation
+	(*Revoke)(nil),                // 51: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),      // 52: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),         // 53: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),             // 54: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),        // 55: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 56: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),        // 57: raftlog.v1.AppliedRequest
+	nil,                           // 58: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                           // 59: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil), // 60: google.protobuf.Timestamp
+	(*v1.Caller)(nil),             // 61: provisionr.v1.Caller
+	(*v1.Version)(nil),            // 62: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),       // 63: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),            // 64: provisionr.v1.Cluster
+	(*v1.Object)(nil),             // 65: provisionr.v1.Object
+	(*v1.Member)(nil),             // 66: provisionr.v1.Member
+	(*v1.Notice)(nil),             // 67: provisionr.v1.Notice
+	(*v1.ScalingStatus)(nil),      // 68: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),        // 69: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),            // 70: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),         // 71: provisionr.v1.MachineRun
+	(*v1.Event)(nil),              // 72: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),     // 73: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),      // 74: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                 // 75: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),       // 76: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),        // 77: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),              // 78: provisionr.v1.Proof
+	(*v1.Facts)(nil),              // 79: provisionr.v1.Facts
+	(*v1.Secret)(nil),             // 80: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),            // 81: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),          // 82: provisionr.v1.JobStatus
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	59,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	60,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	60,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	61,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	2,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	5,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	6,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
 	7,   // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
-	9,   // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
-	10,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
-	11,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
-	12,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	30,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	31,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	32,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	33,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	34,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	35,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	36,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	38,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	40,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	46,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	47,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	48,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	51,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	52,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	53,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	13,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	14,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	15,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	43,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	44,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	41,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	42,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	8,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	16,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	17,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	18,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	19,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	20,  // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	21,  // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	50,  // 40: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	4,   // 41: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	25,  // 42: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	27,  // 43: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	28,  // 44: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	29,  // 45: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	26,  // 46: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	22,  // 47: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	23,  // 48: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	24,  // 49: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	3,   // 50: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	61,  // 51: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	62,  // 52: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	63,  // 53: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	64,  // 54: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	65,  // 55: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	64,  // 56: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	66,  // 57: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	59,  // 58: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	59,  // 59: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	57,  // 60: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	67,  // 61: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	68,  // 62: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	59,  // 63: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	69,  // 64: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	70,  // 65: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	71,  // 66: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	72,  // 67: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	73,  // 68: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	59,  // 69: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	74,  // 70: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	74,  // 71: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	59,  // 72: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	75,  // 73: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	59,  // 74: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	76,  // 75: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	77,  // 76: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	71,  // 77: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	78,  // 78: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	71,  // 79: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	59,  // 80: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	37,  // 81: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	58,  // 82: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	39,  // 83: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	79,  // 84: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	80,  // 85: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	80,  // 86: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	79,  // 87: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	59,  // 88: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	59,  // 89: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	45,  // 90: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	59,  // 91: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	49,  // 92: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	55,  // 93: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	63,  // 94: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	64,  // 95: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	77,  // 96: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	37,  // 97: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	39,  // 98: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	45,  // 99: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	56,  // 100: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	49,  // 101: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	61,  // 102: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	61,  // 103: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	81,  // 104: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	105, // [105:105] is the sub-list for method output_type
-	105, // [105:105] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	10,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
+	11,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
+	12,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
+	13,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
+	31,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	32,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	33,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	34,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	35,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	36,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	37,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	39,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	41,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	47,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	48,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	49,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	52,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	53,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	54,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	14,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	15,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	16,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	44,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	45,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	42,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	43,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	9,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	17,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	18,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	19,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	20,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	21,  // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	22,  // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	8,   // 40: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	51,  // 41: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	4,   // 42: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	26,  // 43: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	28,  // 44: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	29,  // 45: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	30,  // 46: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	27,  // 47: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	23,  // 48: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	24,  // 49: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	25,  // 50: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	3,   // 51: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	62,  // 52: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	63,  // 53: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	64,  // 54: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	65,  // 55: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	66,  // 56: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	65,  // 57: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	67,  // 58: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	60,  // 59: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	60,  // 60: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	58,  // 61: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	68,  // 62: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	69,  // 63: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	60,  // 64: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	70,  // 65: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	71,  // 66: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	72,  // 67: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	73,  // 68: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	74,  // 69: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	60,  // 70: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	75,  // 71: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	75,  // 72: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	60,  // 73: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	76,  // 74: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	60,  // 75: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	77,  // 76: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	78,  // 77: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	72,  // 78: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	79,  // 79: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	72,  // 80: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	60,  // 81: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	38,  // 82: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	59,  // 83: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	40,  // 84: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	80,  // 85: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	81,  // 86: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	81,  // 87: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	80,  // 88: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	60,  // 89: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	60,  // 90: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	46,  // 91: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	60,  // 92: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	50,  // 93: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	56,  // 94: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	64,  // 95: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	65,  // 96: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	78,  // 97: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	38,  // 98: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	40,  // 99: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	46,  // 100: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	57,  // 101: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	50,  // 102: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	62,  // 103: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	62,  // 104: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	82,  // 105: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	106, // [106:106] is the sub-list for method output_type
+	106, // [106:106] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -5017,6 +5110,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_SteerRollout)(nil),
 		(*Command_ReplaceMachine)(nil),
 		(*Command_RemoveMachine)(nil),
+		(*Command_InitializeService)(nil),
 		(*Command_Revoke)(nil),
 		(*Command_SetRecord)(nil),
 		(*Command_StartRun)(nil),
@@ -5028,9 +5122,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_Autoscale)(nil),
 		(*Command_ExpirePool)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[19].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[54].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[26].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[55].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -5048,7 +5142,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,4 +1,4 @@
-// Package fetch fetches files by their SHA-256 over HTTP: from the first of several URLs that has them, through the machine's
+// Package fetch fetches files by their digest over HTTP: from the first of several URLs that has them, through the machine's
 // proxy, within a bound of size and of silence. What was interrupted is resumed. Nothing is handed on before it is verified.
 package fetch
 
@@ -122,7 +122,7 @@ func Redacted(raw string) string {
 }
 
 func mismatch(got, want []byte) error {
-	return errs.New(errs.Denied, "its SHA-256 is %x, wanted %x", got, want)
+	return errs.New(errs.Denied, "its SHA-%d is %x, wanted %x", 8*len(got), got, want)
 }
 
 func status(resp *http.Response) error {

@@ -3,7 +3,6 @@ package fetch
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -21,7 +21,7 @@ type part struct {
 	root   *os.Root
 	name   string
 	file   *os.File
-	sum    []byte
+	sum    desired.Digest
 	max    int64
 }
 
@@ -114,7 +114,7 @@ func (p *part) verify() error {
 	if _, err := p.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	h := sha256.New()
+	h := p.sum.NewHash()
 	if _, err := io.Copy(h, p.file); err != nil {
 		return err
 	}

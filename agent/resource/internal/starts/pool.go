@@ -124,11 +124,14 @@ func (p *Pool) Begin(file, sum string) error {
 	return New(p.host).recordPendingWrite(p.watching(file), file, sum)
 }
 
-// Using names the units that run code from a file, or from below a directory.
+// Using names the units that run code from a file, or from below a directory, or that list it in restartOn.
 func (p *Pool) Using(ctx context.Context, name string) ([]string, error) {
 	return p.running(ctx, func(want *agentv1.Service, u host.Unit) (bool, error) {
 		if !want.Running {
 			return false, nil
+		}
+		if restartedFor(want, name) {
+			return true, nil
 		}
 		return uses(p.host, u.MainPID, name)
 	})

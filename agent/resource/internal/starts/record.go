@@ -205,7 +205,7 @@ func (r *Record) recordPendingWrite(units []string, path, sum string) error {
 func Hash(h *host.Host, files []string) (map[string]string, error) {
 	now := make(map[string]string, len(files))
 	for _, f := range files {
-		content, err := conffile.Read(h, f, maxFile)
+		content, err := readWatched(h, f)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			now[f] = Absent

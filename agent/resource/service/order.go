@@ -1,0 +1,27 @@
+package service
+
+import "strings"
+
+// prerequisites are the kinds of resources that are in place before a service is initialized or started.
+func prerequisites() []string {
+	return []string{
+		"package", "download", "file", "group", "user", "sysctl", "hugepages", "module", "timezone", "locale", "filesystem",
+		"network", "firewall", "vpn", "hosts", "resolver", "ntp",
+	}
+}
+
+// After implements converge.Ordered.
+func (s *service) After() []string {
+	after := append(prerequisites(), s.startup...)
+	// Systemd starts neither a timer nor a path without the unit that it is for, and no socket whose service runs already.
+	switch base, ending, _ := strings.Cut(s.want.Name, "."); ending {
+	case "timer", "path":
+		after = append(after, "service/"+base+".service")
+	case "service":
+		after = append(after, "service/"+base+".socket")
+	}
+	if of := templateOf(s.want.Name); of != "" {
+		after = append(after, "service/"+of)
+	}
+	return after
+}

@@ -1,0 +1,119 @@
+package service_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/agent/resource/service"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// record is the servers' side of an initialization.
+type record struct{ completed bool }
+
+func (r *record) Initialize(_ context.Context, req *agentv1.InitializeRequest) error {
+	if r.completed && !req.Completed {
+		return errors.New("already initialized")
+	}
+	r.completed = req.Completed
+	return nil
+}
+
+// startup returns what precedes a service on a machine of pool db.
+func startup(h *host.Host, index uint32, servers *record, want *agentv1.Service) []converge.Resource {
+	want.Name, want.Running = unit, true
+	return service.New(&desired.State{
+		Machine: &agentv1.MachineComponent{Pool: "db", Index: index}, Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{want}},
+		Members:         map[string][]*agentv1.Member{"db": {{Name: "db-1", Index: 1, Address: "127.0.0.1"}, {Name: "db-2", Index: 2}}},
+		Initializations: servers,
+	}, h)[2:]
+}
+
+func TestInitialize(t *testing.T) {
+	for name, c := range map[string]struct {
+		existing, writes              string
+		exit                          int
+		recorded, perMachine, running bool
+		runs                          int
+		problem                       string
+	}{
+		"no data":                 {writes: "/data/id", runs: 1},
+		"a new file system":       {existing: "/data/lost+found", writes: "/data/id", runs: 1},
+		"existing data":           {existing: "/data/.hidden"},
+		"lost data":               {recorded: true, problem: "already initialized"},
+		"lost data, per machine":  {recorded: true, perMachine: true, writes: "/data/id", runs: 1},
+		"a clean failure":         {exit: 1, runs: 2, problem: "exit 1"},
+		"a failure halfway":       {exit: 1, writes: "/data/id", runs: 1, problem: "left data"},
+		"data written elsewhere":  {writes: "/other/id", runs: 1, problem: "correct initialize.creates"},
+		"under a running service": {running: true, problem: "is running"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, commands, units := hosttest.New(t)
+			if c.existing != "" {
+				hosttest.Write(t, h, c.existing, "old")
+			}
+			if c.running {
+				units.Set(unit, host.Unit{Load: "loaded", Active: "active"})
+			}
+			commands.On("runuser --user db -- format", func(hosttest.Call) (host.Result, error) {
+				if c.writes != "" {
+					hosttest.Write(t, h, c.writes, "new")
+				}
+				return host.Result{Exit: c.exit}, nil
+			})
+			servers, want := &record{c.recorded}, &agentv1.Initializer{Command: []string{"format"}, User: "db", Creates: "/data", PerMachine: c.perMachine}
+			r := startup(&h, 1, servers, &agentv1.Service{Initialize: want})[0]
+			err := errors.Join(r.Apply(t.Context()), r.Apply(t.Context()))
+			if runs := len(commands.Calls()); runs != c.runs || (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+				t.Fatalf("%d runs and %v, want %d and %q", runs, err, c.runs, c.problem)
+			}
+			if diff, err := r.Check(t.Context()); err != nil || diff.Empty() != (c.problem == "") || diff.Empty() && !servers.completed {
+				t.Errorf("afterwards: %q, %v, recorded: %t", diff.Text, err, servers.completed)
+			}
+		})
+	}
+}
+
+func TestOnlyTheFirstMachineInitializesForThePool(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	if list := startup(&h, 2, nil, &agentv1.Service{Initialize: &agentv1.Initializer{}}); len(list) > 0 {
+		t.Errorf("db-2 has %s", list[0].Name())
+	}
+}
+
+func TestWaitFor(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	open := uint32(listener.Addr().(*net.TCPAddr).Port)
+	for name, c := range map[string]struct {
+		index, port  uint32
+		pool, active string
+		waits        bool
+	}{
+		"an open port":            {2, open, "db", "inactive", false},
+		"a closed port":           {2, 0, "db", "inactive", true},
+		"the first of its pool":   {1, 0, "db", "inactive", false},
+		"a pool without machines": {1, open, "other", "inactive", true},
+		"already running":         {2, 0, "db", "active", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, _, units := hosttest.New(t)
+			units.Set(unit, host.Unit{Load: "loaded", Active: c.active})
+			r := startup(&h, c.index, nil, &agentv1.Service{WaitFor: []*agentv1.Dependency{{Pool: c.pool, Port: c.port}}})[0]
+			diff, err := r.Check(t.Context())
+			if err != nil || diff.Empty() == c.waits || c.waits && !errors.Is(r.Apply(t.Context()), converge.ErrPending) {
+				t.Errorf("%q, %v", diff.Text, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,101 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	dialTimeout = time.Second
+	// maxDialed bounds how many machines of a pool are tried, lowest numbers first.
+	maxDialed = 16
+)
+
+// dependency holds back the first start of a service until a port in a pool accepts connections. Later starts do not wait: after an
+// outage, services that need each other must all be able to come back.
+type dependency struct {
+	of    *service
+	state *desired.State
+	want  *agentv1.Dependency
+	index int
+}
+
+// Name implements converge.Resource.
+func (d *dependency) Name() string {
+	return fmt.Sprintf("startup/%s/waitFor[%d]", d.of.want.Name, d.index)
+}
+
+// After implements converge.Ordered.
+func (d *dependency) After() []string { return prerequisites() }
+
+// Check implements converge.Resource.
+func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {
+	if first, err := d.of.New(ctx); err != nil || !first {
+		return converge.Diff{}, err
+	}
+	members, where := d.targets()
+	if where == "" || accepts(ctx, members, d.want.Port) {
+		return converge.Diff{}, nil
+	}
+	return converge.Diff{Text: fmt.Sprintf("port %d of %s does not accept connections yet", d.want.Port, where)}, nil
+}
+
+// Apply implements converge.Resource.
+func (d *dependency) Apply(context.Context) error {
+	_, where := d.targets()
+	return fmt.Errorf("%w for port %d of %s; see `provisionr verify %s`, and `provisionr reach %[4]s`", converge.ErrPending, d.want.Port, where, d.want.Pool)
+}
+
+// targets returns the machines to try and their description, which is empty if this machine is the one that starts first.
+func (d *dependency) targets() ([]*agentv1.Member, string) {
+	members := d.state.Members[d.want.Pool]
+	if d.want.Pool != d.state.Machine.GetPool() {
+		return members[:min(len(members), maxDialed)], "pool " + d.want.Pool
+	}
+	if m := predecessor(d.state); m != nil {
+		return []*agentv1.Member{m}, m.Name
+	}
+	return nil, ""
+}
+
+// predecessor returns the member of the machine's pool with the next lower number, or nil.
+func predecessor(s *desired.State) *agentv1.Member {
+	for _, m := range slices.Backward(s.Members[s.Machine.GetPool()]) {
+		if m.Index < s.Machine.GetIndex() && !m.Leaving {
+			return m
+		}
+	}
+	return nil
+}
+
+// accepts reports whether any of the members accepts a connection.
+func accepts(ctx context.Context, members []*agentv1.Member, port uint32) (open bool) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	members = slices.DeleteFunc(slices.Clone(members), func(m *agentv1.Member) bool { return m.Address == "" })
+	results := make(chan error)
+	for _, m := range members {
+		go func() {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(m.Address, strconv.Itoa(int(port))))
+			if err == nil {
+				err = conn.Close()
+			}
+			results <- err
+		}()
+	}
+	for range members {
+		if <-results == nil {
+			open = true
+			cancel()
+		}
+	}
+	return open
+}

@@ -1,0 +1,44 @@
+package spec
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// FitContainers applies skipInContainers to the pools among objects, without changing its argument. The function known looks up a
+// provider that exists already.
+func FitContainers(objects []*provisionrv1.Object, known func(name string) *provisionrv1.Provider) []*provisionrv1.Object {
+	fitted := slices.Clone(objects)
+	for i, o := range objects {
+		spec := o.GetPool().GetSpec()
+		if !spec.GetSkipInContainers() {
+			continue
+		}
+		name := or(spec.GetProvider(), LocalName)
+		provider := known(name)
+		if j := slices.IndexFunc(objects, func(o *provisionrv1.Object) bool { return o.GetProvider() != nil && Name(o) == name }); j >= 0 {
+			provider = objects[j].GetProvider()
+		}
+		if rules, _ := rulesOf(ProviderKind(provider)); rules.sharedKernel {
+			fitted[i] = proto.CloneOf(o)
+			fitted[i].GetPool().Spec = forContainers(spec)
+		}
+	}
+	return fitted
+}
+
+// forContainers returns a copy of a spec without the settings that need a kernel or disks of the machine's own.
+func forContainers(spec *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
+	spec = proto.CloneOf(spec)
+	maps.DeleteFunc(spec.Sysctl, func(name, _ string) bool { return !strings.HasPrefix(sysctlPath(name), "net/") })
+	spec.TransparentHugePages, spec.Modules, spec.Swap, spec.Filesystems = "", nil, nil, nil
+	if spec.Hardware != nil {
+		spec.Hardware.Disks = nil
+	}
+	return spec
+}

@@ -1,0 +1,26 @@
+package desired
+
+import (
+	"cmp"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const defaultInitializeTimeout = 10 * time.Minute
+
+// addStartup copies what precedes a service's first start.
+func addStartup(c *agentv1.Service, s *provisionrv1.Service) {
+	for _, w := range s.GetWaitFor() {
+		c.WaitFor = append(c.WaitFor, &agentv1.Dependency{Pool: w.GetPool(), Port: w.GetPort()})
+	}
+	if i := s.GetInitialize(); i != nil {
+		c.Initialize = &agentv1.Initializer{
+			Command: i.GetCommand(), Creates: i.GetCreates(), User: i.GetUser(), PerMachine: i.GetOncePer() == "machine", Epoch: i.GetEpoch(),
+			Timeout: durationpb.New(cmp.Or(i.GetTimeout().AsDuration(), defaultInitializeTimeout)),
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxInitializations bounds the records of one pool, which outlive their services. Further services are refused.
+const maxInitializations = 400
+
+// initializeService gives a machine the sole right to initialize a service, or records that the service's data exists.
+func (a *applier) initializeService(c *raftlogv1.InitializeService) *errs.Error {
+	m, err := a.machine(c.GetMachine())
+	if err != nil {
+		return err
+	}
+	pool := proto.CloneOf(a.Pool(m.GetSpec().GetPool()))
+	if pool == nil {
+		return notFound("pool", m.GetSpec().GetPool())
+	}
+	record := &provisionrv1.Initialization{Service: c.GetService(), Epoch: c.GetEpoch(), Machine: c.GetMachine()}
+	if c.GetCompleted() {
+		record.Completed = a.now
+	} else if err := a.RefuseInitialization(m, c.GetService(), c.GetEpoch()); err != nil {
+		return err
+	}
+	switch i := state.Initialization(pool, c.GetService()); {
+	case i < 0 && len(pool.Initializations) >= maxInitializations:
+		return errs.New(errs.Exhausted, "pool %s has initialized %d services, which is the limit", m.GetSpec().GetPool(), maxInitializations)
+	case i < 0:
+		pool.Initializations = append(pool.Initializations, record)
+	case pool.Initializations[i].GetCompleted() != nil && c.GetEpoch() <= pool.Initializations[i].GetEpoch():
+		return nil
+	default:
+		pool.Initializations[i] = record
+	}
+	pool.Metadata.Version = a.version
+	a.Put(pool)
+	if c.GetCompleted() {
+		a.event("ServiceInitialized", fmt.Sprintf("%s has its data on %s, and will not be initialized again", c.GetService(), m.GetSpec().GetSlot()), false, "", m)
+	}
+	return nil
+}
