@@ -28,6 +28,8 @@ const (
 	Exists Kind = "exists"
 	// Conflict: the object changed or is in a state that forbids it: read it again.
 	Conflict Kind = "conflict"
+	// Stale: the precondition of a conditional write does not hold: read the object again.
+	Stale Kind = "stale"
 	// Unauthenticated: no or bad credentials.
 	Unauthenticated Kind = "unauthenticated"
 	// Denied: the caller may not do that.
@@ -50,7 +52,7 @@ var codeOf = map[Kind]codes.Code{
 	Invalid: codes.InvalidArgument, NotFound: codes.NotFound, Exists: codes.AlreadyExists, Conflict: codes.FailedPrecondition,
 	Unauthenticated: codes.Unauthenticated, Denied: codes.PermissionDenied, Unavailable: codes.Unavailable,
 	Exhausted: codes.ResourceExhausted, Timeout: codes.DeadlineExceeded, Canceled: codes.Canceled,
-	Unsupported: codes.Unimplemented, Internal: codes.Internal,
+	Unsupported: codes.Unimplemented, Internal: codes.Internal, Stale: codes.Aborted,
 }
 
 // Error is an error with a kind and perhaps a hint. Message is lower case, without a full stop.
@@ -160,6 +162,8 @@ func (k Kind) HTTPStatus() int {
 		return http.StatusNotFound
 	case Exists, Conflict:
 		return http.StatusConflict
+	case Stale:
+		return http.StatusPreconditionFailed
 	case Unauthenticated:
 		return http.StatusUnauthorized
 	case Denied:

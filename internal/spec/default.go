@@ -43,7 +43,7 @@ func Default(o *provisionrv1.Object) {
 		if z.Spec != nil {
 			z.Spec.Ttl = or(z.Spec.Ttl, 30)
 			for _, r := range z.Spec.Records {
-				r.Name = relativeName(z.Spec.Domain, r.Name)
+				r.Name = RelativeName(z.Spec.Domain, r.Name)
 			}
 			for _, k := range z.Spec.GetTransfer().GetKeys() {
 				k.Algorithm = or(k.Algorithm, "hmac-sha256")
@@ -76,8 +76,8 @@ func Default(o *provisionrv1.Object) {
 	}
 }
 
-// relativeName strips the domain from a fully qualified name.
-func relativeName(domain, name string) string {
+// RelativeName strips the domain from a fully qualified name.
+func RelativeName(domain, name string) string {
 	name = strings.TrimSuffix(name, ".")
 	if domain != "" && name == domain {
 		return "@"

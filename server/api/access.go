@@ -36,7 +36,7 @@ func (s *accessService) ListUsers(ctx context.Context, _ *provisionrv1.ListUsers
 }
 
 func (s *accessService) DeleteUser(ctx context.Context, req *provisionrv1.DeleteUserRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, "", deleteObject("users", req.Name))
+	return s.written(ctx, req.RequestId, deleteObject("users", req.Name))
 }
 
 func (s *accessService) IssueCertificate(ctx context.Context, req *provisionrv1.IssueCertificateRequest) (*provisionrv1.IssueCertificateResponse, error) {
@@ -80,7 +80,7 @@ func (s *accessService) recordIssued(ctx context.Context, user string, chain []b
 }
 
 func (s *accessService) RevokeCertificate(ctx context.Context, req *provisionrv1.RevokeCertificateRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{
+	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{
 		Revocation: &raftlogv1.Revocation{Id: state.RevokedSerial(req.Serial)},
 	}}})
 }
@@ -144,5 +144,5 @@ func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.Creat
 }
 
 func (s *accessService) DeleteToken(ctx context.Context, req *provisionrv1.DeleteTokenRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, "", deleteObject("tokens", req.Name))
+	return s.written(ctx, req.RequestId, deleteObject("tokens", req.Name))
 }

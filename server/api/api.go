@@ -51,6 +51,7 @@ type Syncer interface {
 type Snapshots interface {
 	Read() *state.Snapshot
 	Watch(tables ...state.Table) <-chan struct{}
+	Removals(after uint64, until *state.Snapshot) ([]state.Removal, bool)
 }
 
 // Raft is the cluster of servers.
@@ -175,13 +176,14 @@ func New(c Config) (*API, error) {
 		return nil, errs.New(errs.Internal, "cannot create the API: its Config lacks %v", missing)
 	}
 	c.setDefaults()
-	chain, err := newChain(c.Door, c.Logger)
+	b := newBase(c)
+	chain, err := newChain(b)
 	if err != nil {
 		return nil, err
 	}
 	// gRPC clients call the server and the REST gateway calls the loopback. Both share services and interceptors.
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream))
-	loopback, b := newLoopback(chain), newBase(c)
+	loopback := newLoopback(chain)
 	register(both{server, loopback}, b)
 	memberv1.RegisterJoinServiceServer(server, &joinService{base: b})
 	gateway, err := newGateway(loopback)

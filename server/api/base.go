@@ -118,9 +118,16 @@ func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Comma
 	if requestID == "" {
 		requestID = newID()
 	} else {
-		requestID = caller.GetKind() + "/" + caller.GetName() + "/" + requestID
+		requestID = callersID(caller, requestID)
+	}
+	if err := b.attachConditions(ctx, cmd); err != nil {
+		return nil, err
 	}
 	return b.Proposer.Do(ctx, caller, requestID, cmd)
+}
+
+func callersID(caller *provisionrv1.Caller, requestID string) string {
+	return caller.GetKind() + "/" + caller.GetName() + "/" + requestID
 }
 
 // written is write for methods that answer with nothing but the version.

@@ -18,17 +18,18 @@ import (
 
 // chain is what every call passes, from outside in: a defect is caught, the caller authorised, the request validated.
 type chain struct {
+	base     *base
 	door     *auth.Door
 	validate protovalidate.Validator
 	logger   *slog.Logger
 }
 
-func newChain(door *auth.Door, logger *slog.Logger) (*chain, error) {
+func newChain(b *base) (*chain, error) {
 	v, err := protovalidate.New()
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot make validator: %w", err)
 	}
-	return &chain{door: door, validate: v, logger: logger}, nil
+	return &chain{base: b, door: b.Door, validate: v, logger: b.Logger}, nil
 }
 
 func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
@@ -41,8 +42,11 @@ func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		if err := c.check(req); err != nil {
 			return nil, err
 		}
-		return handler(ctx, req)
+		return c.base.conditionally(ctx, info.FullMethod, req, handler)
 	})
+	if err == nil {
+		err = applyQuery(req, resp)
+	}
 	return resp, c.kinded(ctx, info.FullMethod, err)
 }
 
@@ -53,7 +57,7 @@ func (c *chain) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 		}
 	}()
 	err = c.door.Stream(srv, ss, info, func(srv any, ss grpc.ServerStream) error {
-		return handler(srv, &checked{ServerStream: ss, chain: c})
+		return handler(srv, &checked{ServerStream: ss, chain: c, method: info.FullMethod})
 	})
 	return c.kinded(ss.Context(), info.FullMethod, err)
 }
@@ -61,11 +65,16 @@ func (c *chain) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 // checked is a stream whose requests are validated.
 type checked struct {
 	grpc.ServerStream
-	chain *chain
+	chain  *chain
+	method string
 }
 
 func (s *checked) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	// No stream takes conditions, so this only refuses them.
+	if _, err := readConditions(s.Context(), s.method, m); err != nil {
 		return err
 	}
 	return s.chain.check(m)

@@ -36,14 +36,20 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 func newest(snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
 	limit := int(req.Limit)
 	switch {
+	case limit == 0 && paged(req):
+		limit = maxEvents
 	case limit == 0:
 		limit = defaultEvents
 	case limit > maxEvents:
 		return nil, errs.New(errs.Invalid, "cannot list events: limit is above %d", maxEvents)
 	}
+	selector, err := selectorOf(req, &provisionrv1.Event{})
+	if err != nil {
+		return nil, err
+	}
 	var events []*provisionrv1.Event
 	for e := range snapshot.Events(req.After) {
-		if matches(e, req) {
+		if matches(e, req) && selector.Matches(e) {
 			events = append(events, e)
 		}
 	}
@@ -58,6 +64,13 @@ func matches(e *provisionrv1.Event, req *provisionrv1.ListEventsRequest) bool {
 // WatchEvents begins with what ListEvents answers, and goes on with what happens. It ends with an error after a
 // restore, for the history before is another one then.
 func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream grpc.ServerStreamingServer[provisionrv1.Event]) error {
+	if paged(req) || req.OrderBy != "" {
+		return errs.New(errs.Invalid, "cannot sort or page a watch").WithHint("leave out orderBy, pageSize and pageToken")
+	}
+	selector, err := selectorOf(req, &provisionrv1.Event{})
+	if err != nil {
+		return err
+	}
 	ctx := stream.Context()
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return err
@@ -96,7 +109,7 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 				WithHint("list the events again")
 		}
 		for e := range snapshot.Events(seen) {
-			if matches(e, req) {
+			if matches(e, req) && selector.Matches(e) {
 				if err := stream.Send(e); err != nil {
 					return err
 				}

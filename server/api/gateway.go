@@ -8,12 +8,15 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/etag"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
 )
@@ -30,7 +33,8 @@ func newGateway(local *loopback) (http.Handler, error) {
 			auth.WriteError(w, errs.FromRPC(err))
 		}),
 		runtime.WithRoutingErrorHandler(routingError),
-		// No header becomes metadata and no form overrides the method: a call is what its URL and body say.
+		runtime.WithForwardResponseOption(completeResponse),
+		// No header becomes metadata, except in withConditions, and no form overrides the method.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithMetadata(func(context.Context, *http.Request) metadata.MD { return nil }),
@@ -59,14 +63,57 @@ func newGateway(local *loopback) (http.Handler, error) {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, MaxRequest)
 		r.URL.RawQuery = longConsistency(r.URL.RawQuery)
-		if strings.HasSuffix(r.URL.Path, ":scale") {
-			if err := sized(r); err != nil {
-				auth.WriteError(w, err)
-				return
-			}
+		if err := serveREST(mux, local, w, withConditions(r)); err != nil {
+			auth.WriteError(w, err)
 		}
-		mux.ServeHTTP(w, r)
 	}), nil
+}
+
+// serveREST handles what the generated gateway cannot. If it returns an error, nothing has been written.
+func serveREST(gateway http.Handler, local *loopback, w http.ResponseWriter, r *http.Request) (err error) {
+	switch route := r.Method + " " + r.URL.Path; {
+	case !validText(r.URL):
+		return errs.New(errs.Invalid, "cannot read the URL: it is not percent-encoded UTF-8")
+	case route == "GET /v1/watch" && accepts(r, eventStream):
+		return watchSSE(local, w, r)
+	case route == "GET /v1/events:watch" && accepts(r, eventStream):
+		return eventsSSE(local, w, r)
+	case route == "POST /v1/apply", route == "POST /v1/plan", route == "POST /v1/plan:machines":
+		r, err = readManifest(r)
+	case strings.HasSuffix(route, ":scale"):
+		err = sized(r)
+	}
+	if err == nil {
+		gateway.ServeHTTP(w, r)
+	}
+	return err
+}
+
+// validText reports whether the path and query can become proto strings.
+func validText(u *url.URL) bool {
+	query, err := url.QueryUnescape(u.RawQuery)
+	return err == nil && utf8.ValidString(query) && utf8.ValidString(u.Path)
+}
+
+// withConditions passes the headers of a conditional write on as gRPC metadata.
+func withConditions(r *http.Request) *http.Request {
+	md := metadata.MD{}
+	for _, name := range []string{ifMatch, ifNoneMatch, idempotencyKey} {
+		md.Set(name, r.Header.Values(name)...)
+	}
+	return r.WithContext(metadata.NewIncomingContext(r.Context(), md))
+}
+
+// completeResponse adds what only REST responses have.
+func completeResponse(ctx context.Context, w http.ResponseWriter, resp proto.Message) error {
+	w.Header().Set("Cache-Control", "no-store")
+	switch resp := resp.(type) {
+	case namedRow:
+		w.Header().Set("ETag", etag.Of(resp.GetMetadata().GetVersion()))
+	case interface{ GetChanges() []*provisionrv1.Change }:
+		warnOfEmptySSHFrom(ctx, resp.GetChanges())
+	}
+	return nil
 }
 
 // sized refuses a request to scale a pool that says nothing at all: it would mean no machines. One that says something and no

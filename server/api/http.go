@@ -21,7 +21,7 @@ func (a *API) routes(gateway http.Handler) http.Handler {
 	rest := a.config.Door.Handler(notCrossOrigin(gateway))
 	rpc := a.config.Door.Handler(a.grpc)
 	mux := http.NewServeMux()
-	mux.Handle("/v1/", rest)
+	mux.Handle("/v1/", negotiateProblems(rest))
 	mux.Handle("GET /rundeck/nodes", a.config.Door.Handler(http.HandlerFunc(a.nodes)))
 	mux.Handle("/boot/", a.config.Boot)
 	mux.HandleFunc("GET /healthz", a.health)

@@ -47,6 +47,9 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 }
 
 func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
+	if req.Wait.AsDuration() != 0 {
+		return s.applyAndWait(ctx, req)
+	}
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err

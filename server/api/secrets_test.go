@@ -79,8 +79,8 @@ func TestSecretsAreSealedAndNeverShown(t *testing.T) {
 			t.Errorf("%s is shown", what)
 		}
 	}
-	for _, kind := range []string{"secrets", "vpns"} {
-		if _, err := tablesOf([]string{kind}); !errs.Is(err, errs.Invalid) {
+	for _, kind := range []string{"secrets"} {
+		if _, err := watchedKinds(&provisionrv1.WatchRequest{Kinds: []string{kind}}); !errs.Is(err, errs.Invalid) {
 			t.Errorf("watch of %s: %v", kind, err)
 		}
 	}

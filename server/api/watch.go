@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -32,13 +33,9 @@ func (b *base) enterWatch() (leave func(), err error) {
 }
 
 // Watch compares each new snapshot with what it sent before, so that a slow reader gets the newest state late, and
-// never a backlog. After a restore it says relist and ends.
+// never a backlog. After a restore, or if it cannot start at the requested index, it says relist and ends.
 func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
-	kinds := req.Kinds
-	if len(kinds) == 0 {
-		kinds = []string{"pools", "machines"}
-	}
-	tables, err := tablesOf(kinds)
+	kinds, err := watchedKinds(req)
 	if err != nil {
 		return err
 	}
@@ -54,11 +51,11 @@ func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerS
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
-	w := &watcher{kinds: kinds, pool: req.Pool, sent: make(map[objectKey]proto.Message), stream: stream}
+	w := &watcher{kinds: kinds, pool: req.Pool, seen: make(map[objectKey]seenObject), stream: stream}
 	for {
-		changed := s.State.Watch(tables...)
+		changed := s.State.Watch(w.tables())
 		snapshot := s.State.Read()
-		if w.restored(snapshot) {
+		if w.restored(snapshot) || w.version == nil && req.Index > 0 && !w.resume(s.State, snapshot, req) {
 			return stream.Send(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}})
 		}
 		if err := w.send(snapshot); err != nil {
@@ -85,74 +82,107 @@ func next(ctx context.Context, changed <-chan struct{}) error {
 	}
 }
 
-func tablesOf(kinds []string) ([]state.Table, error) {
-	var tables []state.Table
-	for _, k := range kinds {
-		switch k {
-		case "pools":
-			// A pool's status is derived from its machines.
-			tables = append(tables, state.TablePools, state.TableMachines)
-		case "machines":
-			tables = append(tables, state.TableMachines)
-		case "slots":
-			tables = append(tables, state.TableSlots)
-		case "events":
-			tables = append(tables, state.TableEvents)
-		case "members":
-			tables = append(tables, state.TableMembers)
-		default:
-			return nil, errs.New(errs.Invalid, "cannot watch %q", k).WithHint("kinds are pools, machines, slots, events and members")
-		}
-	}
-	return tables, nil
-}
-
 type objectKey struct{ kind, name string }
+
+// seenObject is an object as it was at the last look.
+type seenObject struct {
+	// Rows never change, so the same pointer means the same content. It is nil if the client's copy is out of date.
+	row    namedRow
+	status *provisionrv1.PoolStatus
+	pool   string
+	// sent says that the client may have the object.
+	sent bool
+}
 
 // watcher tracks what has been sent on one stream.
 type watcher struct {
-	kinds  []string
+	kinds  []watchedKind
 	pool   string
 	stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]
-	// sent has the row of each object as last sent; rows never change, so the same pointer is the same content.
-	sent map[objectKey]proto.Message
+	seen   map[objectKey]seenObject
 	// events is the index until which events were sent, and version the position of the last bookmark.
 	events  uint64
 	version *provisionrv1.Version
+}
+
+func (w *watcher) tables() (tables state.Table) {
+	for _, k := range w.kinds {
+		tables |= k.table
+	}
+	if tables&state.TablePools != 0 {
+		tables |= state.TableMachines // A pool's status is derived from its machines.
+	}
+	return tables
+}
+
+// visible reports whether the watch covers the objects of a pool or, for "", those of none.
+func (w *watcher) visible(pool string) bool {
+	return w.pool == "" || pool == "" || pool == w.pool
 }
 
 func (w *watcher) restored(snapshot *state.Snapshot) bool {
 	return w.version != nil && snapshot.Version().GetIncarnation() != w.version.GetIncarnation()
 }
 
+// resume reconstructs what a client knew at the request's index. It reports false if the history since then is incomplete.
+func (w *watcher) resume(store Snapshots, snapshot *state.Snapshot, req *provisionrv1.WatchRequest) bool {
+	removals, complete := store.Removals(req.Index, snapshot)
+	if !complete || req.Incarnation != 0 && req.Incarnation != snapshot.Version().GetIncarnation() {
+		return false
+	}
+	w.events = req.Index
+	for _, k := range w.kinds {
+		if k.rows == nil {
+			complete = len(slices.Collect(snapshot.Events(req.Index))) < state.MaxEvents
+			continue
+		}
+		for _, r := range removals {
+			if r.Table == k.table && w.visible(r.Pool) {
+				w.seen[objectKey{k.name, r.Name}] = seenObject{pool: r.Pool, sent: true}
+			}
+		}
+		// The status of pools and workflows changes without their version, so they are always sent again.
+		versioned := k.table != state.TablePools && k.table != state.TableWorkflows
+		for row := range k.rows(snapshot) {
+			o := seenObject{pool: state.PoolOf(row), sent: true}
+			if versioned && row.GetMetadata().GetVersion().GetIndex() <= req.Index {
+				o.row, o.sent = row, k.selector.Matches(asListed(snapshot, row))
+			}
+			if w.visible(o.pool) {
+				w.seen[objectKey{k.name, row.GetMetadata().GetName()}] = o
+			}
+		}
+	}
+	return complete
+}
+
 // send streams the difference between what was sent and the snapshot, then a bookmark.
 func (w *watcher) send(snapshot *state.Snapshot) error {
-	present := make(map[objectKey]bool, len(w.sent))
-	for _, kind := range w.kinds {
-		for name, row := range w.rows(snapshot, kind) {
-			key := objectKey{kind, name}
-			present[key] = true
-			if same(w.sent[key], row) {
-				continue
-			}
-			if err := w.put(row); err != nil {
+	present := make(map[objectKey]bool, len(w.seen))
+	for _, k := range w.kinds {
+		if k.rows == nil {
+			if err := w.sendEvents(snapshot, k); err != nil {
 				return err
 			}
-			w.sent[key] = row
+			continue
 		}
-		if kind == "events" {
-			if err := w.sendEvents(snapshot); err != nil {
+		for row := range k.rows(snapshot) {
+			if !w.visible(state.PoolOf(row)) {
+				continue
+			}
+			key := objectKey{k.name, row.GetMetadata().GetName()}
+			present[key] = true
+			if err := w.sendChange(snapshot, k, key, row); err != nil {
 				return err
 			}
 		}
 	}
-	for key := range w.sent {
+	for key, o := range w.seen {
 		if present[key] {
 			continue
 		}
-		delete(w.sent, key)
-		removed := &provisionrv1.Removed{Kind: key.kind, Name: key.name}
-		if err := w.stream.Send(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Removed{Removed: removed}}); err != nil {
+		delete(w.seen, key)
+		if err := w.remove(key, o); err != nil {
 			return err
 		}
 	}
@@ -160,53 +190,30 @@ func (w *watcher) send(snapshot *state.Snapshot) error {
 	return w.stream.Send(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: w.version}})
 }
 
-// rows yields the objects of a kind that the watch is about, by name.
-func (w *watcher) rows(snapshot *state.Snapshot, kind string) func(func(string, proto.Message) bool) {
-	return func(yield func(string, proto.Message) bool) {
-		switch kind {
-		case "pools":
-			for p := range snapshot.Pools() {
-				name := p.GetMetadata().GetName()
-				if (w.pool == "" || w.pool == name) && !yield(name, withStatus(snapshot, p)) {
-					return
-				}
-			}
-		case "machines":
-			for m := range snapshot.Machines() {
-				if (w.pool == "" || w.pool == m.GetSpec().GetPool()) && !yield(m.GetMetadata().GetName(), m) {
-					return
-				}
-			}
-		case "slots":
-			for s := range snapshot.Slots() {
-				if (w.pool == "" || w.pool == s.GetPool()) && !yield(s.GetMetadata().GetName(), s) {
-					return
-				}
-			}
-		case "members":
-			for m := range snapshot.Members() {
-				if !yield(m.GetMetadata().GetName(), m) {
-					return
-				}
-			}
+// sendChange puts a row that has changed, or removes it if it is no longer selected.
+func (w *watcher) sendChange(snapshot *state.Snapshot, k watchedKind, key objectKey, row namedRow) error {
+	before, now := w.seen[key], seenObject{row: row, pool: state.PoolOf(row)}
+	if before.row == row && k.table != state.TablePools {
+		return nil
+	}
+	listed := asListed(snapshot, row)
+	if pool, ok := listed.(*provisionrv1.Pool); ok {
+		if now.status = pool.GetStatus(); before.row == row && proto.Equal(before.status, now.status) {
+			return nil
 		}
 	}
-}
-
-// same compares rows by identity, and pools, which are put together at each look, by their row's version and status.
-func same(a, b proto.Message) bool {
-	pa, ok := a.(*provisionrv1.Pool)
-	if !ok {
-		return a == b
+	now.sent = k.selector.Matches(listed)
+	w.seen[key] = now
+	if !now.sent {
+		return w.remove(key, before)
 	}
-	pb, ok := b.(*provisionrv1.Pool)
-	return ok && pa.GetMetadata() == pb.GetMetadata() && pa.GetSpec() == pb.GetSpec() && proto.Equal(pa.GetStatus(), pb.GetStatus())
+	return w.put(listed)
 }
 
 // sendEvents streams the events since the last look; at first, all that are kept.
-func (w *watcher) sendEvents(snapshot *state.Snapshot) error {
+func (w *watcher) sendEvents(snapshot *state.Snapshot, k watchedKind) error {
 	for e := range snapshot.Events(w.events) {
-		if w.pool != "" && e.GetPool() != w.pool {
+		if w.pool != "" && e.GetPool() == "" || !w.visible(e.GetPool()) || !k.selector.Matches(e) {
 			continue
 		}
 		if err := w.put(e); err != nil {
@@ -219,4 +226,12 @@ func (w *watcher) sendEvents(snapshot *state.Snapshot) error {
 
 func (w *watcher) put(row proto.Message) error {
 	return w.stream.Send(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Put{Put: state.ObjectOf(row)}})
+}
+
+func (w *watcher) remove(key objectKey, o seenObject) error {
+	if !o.sent {
+		return nil
+	}
+	removed := &provisionrv1.Removed{Kind: key.kind, Name: key.name, Pool: o.pool}
+	return w.stream.Send(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Removed{Removed: removed}})
 }

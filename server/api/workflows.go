@@ -133,13 +133,19 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 		return nil, err
 	}
 	resp := &provisionrv1.ListWorkflowRunsResponse{Version: snapshot.Version()}
+	selector, err := selectorOf(req, &provisionrv1.WorkflowRun{})
+	if err != nil {
+		return nil, err
+	}
 	all := slices.Collect(snapshot.Runs())
 	for _, r := range slices.Backward(all) {
-		if len(resp.Runs) == int(cmp.Or(req.Limit, defaultRuns)) {
+		if len(resp.Runs) == int(cmp.Or(req.Limit, defaultRuns)) && (req.Limit > 0 || !paged(req)) {
 			break
 		}
 		if (req.Workflow == "" || r.GetWorkflow() == req.Workflow) && (!req.Active || r.GetEnded() == nil) {
-			resp.Runs = append(resp.Runs, runSummary(r))
+			if summary := runSummary(r); selector.Matches(summary) {
+				resp.Runs = append(resp.Runs, summary)
+			}
 		}
 	}
 	return resp, nil
@@ -215,7 +221,7 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 	if p, ok := peer.FromContext(ctx); ok {
 		from, _, _ = net.SplitHostPort(p.Addr.String())
 	}
-	_, err := s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
+	_, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
 		Run: req.Name, Shown: req.Shown, Answer: &provisionrv1.ApprovalAnswer{Approved: req.Approve, Comment: req.Comment, From: from},
 	}}})
 	if err != nil {
@@ -228,7 +234,7 @@ func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv
 	if _, err := s.operableRun(ctx, req.Name); err != nil {
 		return nil, err
 	}
-	_, err := s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{
+	_, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{
 		Run: req.Name, Action: req.Action, Reason: req.Reason,
 	}}})
 	if err != nil {

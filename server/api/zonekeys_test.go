@@ -101,7 +101,7 @@ func TestZoneKeysOverREST(t *testing.T) {
 	if status != http.StatusOK || len(r.Keys) != 1 || r.Keys[0].State != state.KeyActive || strings.Contains(string(body), "iphertext") {
 		t.Errorf("%d %s", status, body)
 	}
-	if _, err := tablesOf([]string{"zone-keys"}); !errs.Is(err, errs.Invalid) {
+	if _, err := watchedKinds(&provisionrv1.WatchRequest{Kinds: []string{"zone-keys"}}); !errs.Is(err, errs.Invalid) {
 		t.Errorf("watch of zone keys: %v", err)
 	}
 }

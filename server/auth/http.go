@@ -53,9 +53,16 @@ func IsGRPC(r *http.Request) bool {
 	return r.ProtoMajor == 2 && r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
-// Body is what REST answers to a call that failed.
+// ProblemJSON is the media type of a [Body].
+const ProblemJSON = "application/problem+json"
+
+// Body is what REST answers to a call that failed: problem details (RFC 9457).
 type Body struct {
-	// Code is the HTTP status.
+	Type   string `json:"type"`
+	Title  string `json:"title"`
+	Status int    `json:"status"`
+	Detail string `json:"detail"`
+	// Code and Message repeat Status and Detail for clients of earlier releases.
 	Code    int       `json:"code"`
 	Kind    errs.Kind `json:"kind"`
 	Message string    `json:"message"`
@@ -70,6 +77,7 @@ func BodyOf(err error) Body {
 	if !errors.As(err, &own) && kind == errs.Internal {
 		b.Message = "internal error"
 	}
+	b.Type, b.Title, b.Status, b.Detail = "/docs#problem-"+string(kind), http.StatusText(b.Code), b.Code, b.Message
 	return b
 }
 
@@ -80,7 +88,7 @@ func WriteError(w http.ResponseWriter, err error) {
 		// Not Basic: the console's own login form is to be seen, not the browser's.
 		w.Header().Set("WWW-Authenticate", `Bearer realm="provisionr"`)
 	}
-	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Type", ProblemJSON)
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(b.Code)
 	// The status is sent already: a failure to write the rest means that the client is gone.

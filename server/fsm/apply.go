@@ -50,7 +50,7 @@ func (a *applier) finish(err *errs.Error) {
 		}
 	}
 	if id := a.request.GetId(); id != "" {
-		first := &raftlogv1.AppliedRequest{Id: safeKey(id), Version: a.version}
+		first := &raftlogv1.AppliedRequest{Id: safeKey(id), Version: a.version, Fingerprint: a.request.GetCommand().GetFingerprint()}
 		if err != nil {
 			first.ErrorKind, first.ErrorMessage, first.ErrorHint = string(err.Kind), valid(err.Message), valid(err.Hint)
 		}
@@ -60,6 +60,9 @@ func (a *applier) finish(err *errs.Error) {
 }
 
 func (a *applier) command(c *raftlogv1.Command) *errs.Error {
+	if err := a.checkPrecondition(c.GetPrecondition()); err != nil {
+		return err
+	}
 	switch kind := c.GetKind().(type) {
 	case *raftlogv1.Command_InitCluster:
 		return a.initCluster(kind.InitCluster)
@@ -88,6 +91,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	switch kind := c.GetKind().(type) {
 	case *raftlogv1.Command_ApplyObjects:
 		return a.applyObjects(kind.ApplyObjects.GetObjects(), kind.ApplyObjects.GetUids())
+	case *raftlogv1.Command_SetRecord:
+		return a.setRecord(kind.SetRecord)
 	case *raftlogv1.Command_DeleteObject:
 		return a.deleteObject(kind.DeleteObject.GetKind(), kind.DeleteObject.GetName())
 	case *raftlogv1.Command_ScalePool:

@@ -165,11 +165,7 @@ func (a *applier) repeated() *Result {
 	if first == nil {
 		return nil
 	}
-	result := &Result{Version: first.GetVersion()}
-	if first.GetErrorKind() != "" {
-		result.Err = &errs.Error{Kind: errs.Kind(first.GetErrorKind()), Message: first.GetErrorMessage(), Hint: first.GetErrorHint()}
-	}
-	return result
+	return &Result{Version: first.GetVersion(), Err: state.FirstError(first, a.request.GetCommand().GetFingerprint())}
 }
 
 // Snapshot returns the state to persist. It fails if the FSM has stopped.

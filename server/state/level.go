@@ -24,3 +24,6 @@ const (
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
 func (s *Snapshot) FeatureLevel() uint32 { return max(BaseLevel, s.Cluster().GetFeatureLevel()) }
+
+// LevelConditions is the feature level from which a command can carry a precondition and a fingerprint.
+const LevelConditions = 5

@@ -80,6 +80,7 @@ func (s *Store) Restore(r io.Reader) error {
 	s.db = db
 	s.pending = 0
 	s.names.forget()
+	s.removals.reset((&Snapshot{txn: db.Txn(false)}).Version().GetIndex())
 	s.publish(^Table(0))
 	return nil
 }

@@ -19,6 +19,8 @@ type Store struct {
 	pending Table
 	// names is the log of recent changes that affect DNS.
 	names changes
+	// removals is the log of recently deleted objects.
+	removals removals
 
 	mu sync.Mutex
 	// watchers has one channel for each set of tables that somebody watches, so it is bounded by the kinds of callers.
@@ -97,6 +99,8 @@ type Tx struct {
 	rows  []Row
 	named bool
 	err   error
+	// removed are the deleted objects.
+	removed []Removal
 }
 
 // Abort forgets the transaction.
@@ -107,6 +111,9 @@ func (tx *Tx) Commit() error {
 	if tx.err != nil {
 		tx.txn.Abort()
 		return tx.err
+	}
+	if len(tx.removed) > 0 {
+		tx.store.removals.add(tx.removed, tx.Version().GetIndex())
 	}
 	tx.txn.Commit()
 	tx.store.pending |= tx.touched

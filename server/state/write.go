@@ -46,6 +46,9 @@ func (tx *Tx) Delete(row any) {
 	if t == TableMachines {
 		tx.countMachines(-1)
 	}
+	if object, ok := row.(named); ok {
+		tx.removed = append(tx.removed, Removal{Table: t, Name: object.GetMetadata().GetName(), Pool: PoolOf(row)})
+	}
 	if z, zone := row.(*provisionrv1.Zone); zone {
 		row = &ZoneRow{Zone: z}
 	}

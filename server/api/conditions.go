@@ -1,0 +1,215 @@
+package api
+
+import (
+	"context"
+	"crypto/sha256"
+	"strings"
+
+	"google.golang.org/genproto/googleapis/api/annotations"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/etag"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The headers of a conditional write. Over gRPC they are metadata.
+const (
+	ifMatch        = "If-Match"
+	ifNoneMatch    = "If-None-Match"
+	idempotencyKey = "Idempotency-Key"
+)
+
+// maxTags bounds the entity tags in If-Match.
+const maxTags = 16
+
+// conditions are what a call's headers require of its write. They enter the log with the command, so that checking and writing
+// are one step.
+type conditions struct {
+	// precondition does not name its object yet. It is nil for an unconditional write.
+	precondition *raftlogv1.Precondition
+	key          string
+	fingerprint  []byte
+	// replayable says that the response is only a version, which the log remembers for each key.
+	replayable bool
+}
+
+type conditionsKey struct{}
+
+// conditionally calls a handler under the conditions in the call's headers.
+func (b *base) conditionally(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+	c, err := readConditions(ctx, method, req)
+	if err != nil {
+		return nil, err
+	}
+	if c == nil {
+		return handler(ctx, req)
+	}
+	ctx = context.WithValue(ctx, conditionsKey{}, c)
+	if c.replayable {
+		snapshot, err := b.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+		if err != nil {
+			return nil, err
+		}
+		// The handler must not run again: it might miss the machine that it deleted, or reboot one a second time.
+		if first := snapshot.AppliedRequest(callersID(auth.CallerOf(ctx), c.key)); first != nil {
+			if err := state.FirstError(first, c.fingerprint); err != nil {
+				return nil, err
+			}
+			return &provisionrv1.WriteResponse{Version: first.GetVersion()}, nil
+		}
+	}
+	return handler(ctx, req)
+}
+
+// readConditions returns nil if a call has no conditions or only reads. It refuses conditions that the method cannot keep, and
+// copies an idempotency key into the request.
+func readConditions(ctx context.Context, fullMethod string, req any) (*conditions, error) {
+	match, none := metadata.ValueFromIncomingContext(ctx, ifMatch), metadata.ValueFromIncomingContext(ctx, ifNoneMatch)
+	keys := metadata.ValueFromIncomingContext(ctx, idempotencyKey)
+	if len(match)+len(none)+len(keys) == 0 {
+		return nil, nil
+	}
+	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(fullMethod[1:], "/", ".")))
+	method, ok := d.(protoreflect.MethodDescriptor)
+	if !ok || onlyReads(method) {
+		return nil, err
+	}
+	c := &conditions{}
+	if len(match)+len(none) > 0 {
+		// A disk is deleted at its provider before anything is written.
+		infra, _ := req.(*provisionrv1.DeleteInfraRequest)
+		if method.Input().Fields().ByName("request_id") == nil || infra.GetKind() == "disks" {
+			return nil, unconditional()
+		}
+		if c.precondition, err = parsePrecondition(match, none); err != nil {
+			return nil, err
+		}
+	}
+	if len(keys) > 0 {
+		err = c.useKey(method, req.(proto.Message), strings.Trim(keys[0], `"`))
+	}
+	return c, err
+}
+
+func onlyReads(method protoreflect.MethodDescriptor) bool {
+	route, _ := proto.GetExtension(method.Options(), annotations.E_Http).(*annotations.HttpRule)
+	return route.GetGet() != "" || proto.GetExtension(method.Options(), provisionrv1.E_RequiredRole) == provisionrv1.Role_ROLE_VIEWER
+}
+
+func unconditional() error {
+	return errs.New(errs.Invalid, "cannot use If-Match or If-None-Match: the call does not change exactly one versioned object").
+		WithHint("leave the header out; to apply several objects conditionally, set metadata.version in each")
+}
+
+// parsePrecondition reads If-Match and If-None-Match (RFC 9110 section 13.1).
+func parsePrecondition(match, none []string) (*raftlogv1.Precondition, error) {
+	p, tags := &raftlogv1.Precondition{Absent: len(none) > 0}, strings.Join(append(match, none...), ",")
+	switch {
+	case tags == "*":
+		return p, nil
+	case p.Absent:
+		return nil, errs.New(errs.Invalid, "cannot use If-None-Match: a write accepts only *, and not together with If-Match")
+	case strings.Count(tags, ",") >= maxTags:
+		return nil, errs.New(errs.Invalid, "cannot use If-Match: it has more than %d tags", maxTags)
+	}
+	for tag := range strings.SplitSeq(tags, ",") {
+		if v := etag.Parse(tag); v != nil {
+			p.Versions = append(p.Versions, v)
+		}
+	}
+	if len(p.Versions) == 0 {
+		return nil, errs.New(errs.Stale, "If-Match names no version").WithHint(`send the object's ETag, such as "1.42.0"`)
+	}
+	return p, nil
+}
+
+func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Message, key string) error {
+	m, field := req.ProtoReflect(), provisionrv1.IdempotencyField(method.Input())
+	switch {
+	case field == nil:
+		return errs.New(errs.Invalid, "cannot use Idempotency-Key: the result of %s is not stored", method.Name()).
+			WithHint("leave the header out, and check the outcome before you repeat the call")
+	case key == "" || len(key) > maxRequestID || strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }):
+		return errs.New(errs.Invalid, "cannot use Idempotency-Key: it must be 1 to %d printable ASCII characters", maxRequestID).WithHint("use a UUID")
+	case m.Has(field) && m.Get(field).String() != key:
+		return errs.New(errs.Invalid, "cannot use Idempotency-Key: it differs from %s", field.JSONName()).WithHint("send only one of them")
+	}
+	m.Set(field, protoreflect.ValueOfString(key))
+	hashed := state.ShallowCopy(req)
+	switch r := hashed.(type) {
+	case *provisionrv1.PutSecretRequest:
+		r.Value = nil // A hash in the log would let a reader test guesses.
+	case *provisionrv1.ApplyRequest:
+		r.Wait = nil // A retry may wait longer.
+	}
+	data, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(method.Name()), hashed)
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot accept request: %w", err)
+	}
+	sum := sha256.Sum256(data)
+	c.key, c.fingerprint, c.replayable = key, sum[:16], method.Output().Name() == "WriteResponse"
+	return nil
+}
+
+// attachConditions adds the call's conditions, if it has any, to its command.
+func (b *base) attachConditions(ctx context.Context, cmd *raftlogv1.Command) error {
+	c, ok := ctx.Value(conditionsKey{}).(*conditions)
+	if !ok {
+		return nil
+	}
+	// During an upgrade, keys work without the check for reuse.
+	if b.State.Read().FeatureLevel() >= state.LevelConditions {
+		cmd.Fingerprint = c.fingerprint
+	}
+	if p := proto.CloneOf(c.precondition); p != nil {
+		if p.Kind, p.Name = changedBy(cmd); p.Name == "" {
+			return unconditional()
+		}
+		cmd.Precondition = p
+	}
+	return nil
+}
+
+// changedBy returns the one object that a command changes. The name is empty if there is none.
+func changedBy(cmd *raftlogv1.Command) (kind, name string) {
+	switch c := cmd.GetKind().(type) {
+	case *raftlogv1.Command_ApplyObjects:
+		if objects := c.ApplyObjects.GetObjects(); len(objects) == 1 {
+			return strings.ToLower(strings.Replace(spec.KindOf(objects[0]), "VpnPeer", "vpn-peer", 1)) + "s", spec.Name(objects[0])
+		}
+	case *raftlogv1.Command_DeleteObject:
+		return c.DeleteObject.GetKind(), c.DeleteObject.GetName()
+	case *raftlogv1.Command_ScalePool:
+		return "pools", c.ScalePool.GetName()
+	case *raftlogv1.Command_SteerRollout:
+		return "pools", c.SteerRollout.GetPool()
+	case *raftlogv1.Command_AdoptMachine:
+		return "machines", c.AdoptMachine.GetId()
+	case *raftlogv1.Command_BeginReboot:
+		return "machines", c.BeginReboot.GetId()
+	case *raftlogv1.Command_ReplaceMachine:
+		return "machines", c.ReplaceMachine.GetId()
+	case *raftlogv1.Command_RemoveMachine:
+		return "machines", c.RemoveMachine.GetId()
+	case *raftlogv1.Command_LoseMachines:
+		return "providers", c.LoseMachines.GetProvider()
+	case *raftlogv1.Command_PutSecret:
+		return "secrets", c.PutSecret.GetSecret().GetMetadata().GetName()
+	case *raftlogv1.Command_SetRecord:
+		return "records", c.SetRecord.GetZone() + "/" + c.SetRecord.GetName()
+	case *raftlogv1.Command_AnswerGate:
+		return "workflow-runs", c.AnswerGate.GetRun()
+	case *raftlogv1.Command_SteerRun:
+		return "workflow-runs", c.SteerRun.GetRun()
+	}
+	return "", ""
+}

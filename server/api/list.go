@@ -1,0 +1,65 @@
+package api
+
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/query"
+)
+
+// listRequest is a request for a list that can be selected, sorted and paged. Its response has the items in field 1, and a
+// next_page_token.
+type listRequest interface {
+	GetFieldSelector() string
+	GetOrderBy() string
+	GetPageSize() uint32
+	GetPageToken() string
+}
+
+// queryOf returns what a request asks of its list, and whether it asks anything.
+func queryOf(req any) (q query.Query, asked bool) {
+	if r, ok := req.(listRequest); ok {
+		q = query.Query{Fields: r.GetFieldSelector(), OrderBy: r.GetOrderBy(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken()}
+		if r, ok := req.(interface{ GetLabelSelector() string }); ok {
+			q.Labels = r.GetLabelSelector()
+		}
+	}
+	return q, q != query.Query{}
+}
+
+// applyQuery reduces a handler's whole list to what the request asks for. It runs after access control, so neither a page's
+// size nor its token reveals an item that the caller may not see.
+func applyQuery(req, resp any) error {
+	q, asked := queryOf(req)
+	if !asked {
+		return nil
+	}
+	m := resp.(proto.Message).ProtoReflect()
+	fields := m.Descriptor().Fields()
+	field := fields.ByNumber(1)
+	list := m.Get(field).List()
+	items := make([]proto.Message, list.Len())
+	for i := range items {
+		items[i] = list.Get(i).Message().Interface()
+	}
+	page, next, err := q.Page(field.Message(), items)
+	if err != nil {
+		return err
+	}
+	m.Clear(field)
+	for _, item := range page {
+		m.Mutable(field).List().Append(protoreflect.ValueOfMessage(item.ProtoReflect()))
+	}
+	if next != "" {
+		m.Set(fields.ByName("next_page_token"), protoreflect.ValueOfString(next))
+	}
+	return nil
+}
+
+// selectorOf returns a request's field selector for items like example. A history applies it itself, before its limit.
+func selectorOf(req listRequest, example proto.Message) (query.Selector, error) {
+	return query.NewSelector(example.ProtoReflect().Descriptor(), "", req.GetFieldSelector())
+}
+
+// paged reports whether a request asks for pages, which lifts the default limit of a history.
+func paged(req listRequest) bool { return req.GetPageSize() > 0 || req.GetPageToken() != "" }

@@ -1,0 +1,218 @@
+package api
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+// restCaller calls a cluster's REST API as its admin.
+type restCaller struct {
+	*cluster
+	client *http.Client
+}
+
+func newRESTCaller(t *testing.T) restCaller {
+	c := newCluster(t)
+	return restCaller{c, c.web(c.cert(pki.User, "admin"))}
+}
+
+// open sends "METHOD PATH [BODY]" with headers written as "Name: value".
+func (c restCaller) open(call string, headers ...string) *http.Response {
+	c.t.Helper()
+	words := append(strings.SplitN(call, " ", 3), "")
+	r, err := http.NewRequestWithContext(c.t.Context(), words[0], c.url+words[1], strings.NewReader(words[2]))
+	c.ok(err)
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		r.Header.Set(name, value)
+	}
+	resp, err := c.client.Do(r)
+	c.ok(err)
+	c.t.Cleanup(func() { resp.Body.Close() })
+	return resp
+}
+
+// expect returns the body of a call that must have the status.
+func (c restCaller) expect(status int, call string, headers ...string) []byte {
+	c.t.Helper()
+	resp := c.open(call, headers...)
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != status {
+		c.t.Fatalf("%s %q: got %d %s, %v; want %d", call, headers, resp.StatusCode, body, err, status)
+	}
+	return body
+}
+
+func poolIn(name, env string, size uint32) *provisionrv1.Object {
+	o := pool(name, size)
+	o.GetPool().Metadata.Labels = map[string]string{"env": env}
+	return o
+}
+
+const (
+	asYAML  = "Content-Type: application/yaml"
+	webYAML = "{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web}, spec: {os: {distribution: debian, release: '12'}, %s}}"
+)
+
+func TestListIsSelectedSortedAndPaged(t *testing.T) {
+	c := newRESTCaller(t)
+	for i, env := range []string{"prod", "test", "prod", "prod", "prod"} {
+		c.commit(poolIn(fmt.Sprint("p", i), env, uint32(i)))
+	}
+	var pages []string
+	for page := (&provisionrv1.ListPoolsResponse{}); pages == nil || page.NextPageToken != nil; {
+		c.decode(c.expect(200, "GET /v1/pools?labelSelector=env=prod&fieldSelector=spec.size!=3&orderBy=spec.size+desc&pageSize=2&pageToken="+page.GetNextPageToken()), page)
+		names := ""
+		for _, p := range page.Pools {
+			names += p.Metadata.Name
+		}
+		pages = append(pages, names)
+	}
+	if want := []string{"p4p2", "p0"}; !slices.Equal(pages, want) {
+		t.Errorf("got pages %q, want %q", pages, want)
+	}
+}
+
+func TestEveryListWithAQueryCanBePaged(t *testing.T) {
+	services := provisionrv1.File_provisionr_v1_services_proto.Services()
+	for i := range services.Len() {
+		for j := range services.Get(i).Methods().Len() {
+			m := services.Get(i).Methods().Get(j)
+			if m.Input().Fields().ByName("order_by") == nil || m.IsStreamingServer() {
+				continue
+			}
+			response, err := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())
+			if err == nil {
+				err = applyQuery(&provisionrv1.ListPoolsRequest{PageSize: 1}, response.New().Interface())
+			}
+			if err != nil || m.Output().Fields().ByName("next_page_token") == nil {
+				t.Errorf("%s needs a default order and next_page_token: %v", m.Name(), err)
+			}
+		}
+	}
+}
+
+func TestEventsAreSelectedBeforeTheLimit(t *testing.T) {
+	c := newRESTCaller(t)
+	c.commit(pool("web", 1))
+	c.commit(pool("web", 2))
+	var list provisionrv1.ListEventsResponse
+	if c.decode(c.expect(200, "GET /v1/events?limit=1&fieldSelector=reason=PoolCreated"), &list); len(list.Events) != 1 {
+		t.Errorf("got %v", list.Events)
+	}
+}
+
+func TestIfMatch(t *testing.T) {
+	c := newRESTCaller(t)
+	apply := "POST /v1/apply " + fmt.Sprintf(webYAML, "size: 1")
+	c.expect(412, apply, asYAML, "If-Match: *")
+	c.expect(200, apply, asYAML, "If-None-Match: *")
+	c.expect(412, apply, asYAML, "If-None-Match: *")
+	tag := c.open("GET /v1/pools/web").Header.Get("ETag")
+	c.expect(412, "DELETE /v1/pools/web", "If-Match: W/"+tag)
+	c.expect(200, `POST /v1/pools/web:scale {"size": 2}`, `If-Match: "9.9.9", `+tag)
+	c.expect(412, `POST /v1/pools/web:scale {"size": 3}`, "If-Match: "+tag)
+	c.expect(412, apply, asYAML, "If-Match: "+tag)
+	c.expect(412, "DELETE /v1/pools/web", "If-Match: "+tag)
+	if p := c.store.Read().Pool("web"); p.Spec.Size != 2 || p.Metadata.Deleted != nil {
+		t.Errorf("a refused write changed the pool: %v", p)
+	}
+}
+
+func TestConditionsThatCannotBeKeptAreRefused(t *testing.T) {
+	c := newRESTCaller(t)
+	c.expect(400, "POST /v1/rollouts:pause {}", "If-Match: *")
+	c.expect(400, "DELETE /v1/disks/local/d-1", "If-Match: *")
+	c.expect(400, "POST /v1/tokens {}", "Idempotency-Key: k")
+	c.expect(400, `POST /v1/machines:exec {"selector": "all", "command": ["true"]}`, "Idempotency-Key: k")
+	c.expect(200, "GET /v1/tokens", "Idempotency-Key: k", `If-None-Match: "1.1.1"`)
+}
+
+func TestIdempotencyKey(t *testing.T) {
+	for _, write := range []string{`POST /v1/pools/web:scale {"size": %d}`, "POST /v1/apply " + fmt.Sprintf(webYAML, "size: %d")} {
+		c := newRESTCaller(t)
+		c.commit(pool("web", 1))
+		c.expect(200, fmt.Sprintf(write, 2), asYAML, "Idempotency-Key: k")
+		c.commit(pool("web", 5))
+		c.expect(200, fmt.Sprintf(write, 2), asYAML, `Idempotency-Key: "k"`)
+		c.expect(409, fmt.Sprintf(write, 3), asYAML, "Idempotency-Key: k")
+		if size := c.store.Read().Pool("web").Spec.Size; size != 5 {
+			t.Errorf("%s: a repeated key changed the size to %d", write, size)
+		}
+	}
+}
+
+func TestErrorsAreProblemDetails(t *testing.T) {
+	c := newRESTCaller(t)
+	const message = `cannot find pool "web"`
+	want := auth.Body{Type: "/docs#problem-not_found", Title: "Not Found", Status: 404, Detail: message, Code: 404, Kind: errs.NotFound, Message: message}
+	if got := c.failure(c.expect(404, "GET /v1/pools/web")); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	for accept, want := range map[string]string{"*/*": auth.ProblemJSON, "application/json": "application/json"} {
+		if got := c.open("GET /v1/pools/web", "Accept: "+accept).Header.Get("Content-Type"); got != want {
+			t.Errorf("Accept %s: got %s, want %s", accept, got, want)
+		}
+	}
+	c.expect(400, "DELETE /v1/pools/%ff")
+}
+
+func TestOneRecordLeavesTheOthers(t *testing.T) {
+	c := newRESTCaller(t)
+	c.commit(pool("web", 1))
+	const put = "PUT /v1/zones/default/records/"
+	c.expect(200, put+`a {"addresses": ["192.0.2.1"]}`)
+	c.expect(200, put+`b {"addresses": ["192.0.2.2"]}`, "If-None-Match: *")
+	c.expect(412, put+`b {"addresses": ["192.0.2.9"]}`, "If-None-Match: *")
+	c.expect(200, put+`b.provisionr.internal {"cname": "web"}`)
+	c.expect(400, put+`b {"cname": "web", "addresses": ["192.0.2.9"]}`)
+	c.expect(409, put+`web-1 {"addresses": ["192.0.2.9"]}`)
+	c.expect(200, "DELETE /v1/zones/default/records/a")
+	c.expect(404, "DELETE /v1/zones/default/records/a")
+	var zone provisionrv1.Zone
+	c.decode(c.expect(200, "GET /v1/zones/default"), &zone)
+	if r := zone.Spec.Records; len(r) != 1 || r[0].Name != "b" || r[0].Cname != "web" || r[0].Addresses != nil {
+		t.Errorf("got records %v", r)
+	}
+}
+
+func TestApplyThatWaitsInVainSaysWhy(t *testing.T) {
+	c := newRESTCaller(t)
+	problem := c.failure(c.expect(504, "POST /v1/apply?wait=1ms "+fmt.Sprintf(webYAML, "size: 1"), asYAML))
+	if !strings.Contains(problem.Detail, "0 of 1 machines are ready") || c.store.Read().Pool("web") == nil {
+		t.Errorf("got %+v", problem)
+	}
+}
+
+func TestEmptySSHFromIsNeverSilent(t *testing.T) {
+	c := newRESTCaller(t)
+	c.expect(400, "POST /v1/apply "+fmt.Sprintf(webYAML, "firewall: {sshFrom: []}"), asYAML)
+	for firewall, want := range map[string]bool{`{"sshFrom": []}`: true, `{"ssh_from": []}`: true, `{}`: false} {
+		body := c.expect(200, `POST /v1/apply {"objects": [{"pool": {"apiVersion": "provisionr/v1", "kind": "Pool", "metadata": {"name": "web"},
+			"spec": {"os": {"distribution": "debian", "release": "12"}, "firewall": `+firewall+`}}}]}`)
+		if strings.Contains(string(body), "opens ssh to everybody") != want {
+			t.Errorf("%s: %s", firewall, body)
+		}
+	}
+}
+
+func FuzzPrecondition(f *testing.F) {
+	f.Add(`"1.2.3", W/"4.5.6"`)
+	f.Add("")
+	f.Fuzz(func(t *testing.T, header string) {
+		if p, err := parsePrecondition([]string{header}, nil); err == nil && len(p.Versions) == 0 && header != "*" {
+			t.Errorf("If-Match: %s matches every version", header)
+		}
+	})
+}

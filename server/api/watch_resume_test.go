@@ -1,0 +1,116 @@
+package api
+
+import (
+	"bufio"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// sseReader reads server-sent events, and remembers the last ID as a browser does.
+type sseReader struct {
+	restCaller
+	lines *bufio.Scanner
+	id    string
+}
+
+func (c restCaller) listen(path, id string) *sseReader {
+	resp := c.open("GET "+path, "Accept: "+eventStream, "Last-Event-ID: "+id)
+	return &sseReader{restCaller: c, lines: bufio.NewScanner(resp.Body)}
+}
+
+func (r *sseReader) read(into proto.Message) {
+	r.t.Helper()
+	for r.lines.Scan() {
+		switch field, value, _ := strings.Cut(r.lines.Text(), ": "); field {
+		case "id":
+			r.id = value
+		case "data":
+			r.decode([]byte(value), into)
+			return
+		}
+	}
+	r.t.Fatalf("the stream ended: %v", r.lines.Err())
+}
+
+// batch checks the next changes up to a bookmark or relist, in any order.
+func (r *sseReader) batch(want ...string) {
+	r.t.Helper()
+	var got []string
+	for m := (&provisionrv1.WatchResponse{}); got == nil || m.GetBookmark() == nil && !m.GetRelist(); {
+		switch r.read(m); {
+		case m.GetPut() != nil:
+			got = append(got, "+"+spec.Name(m.GetPut()))
+		case m.GetRemoved() != nil:
+			got = append(got, "-"+m.GetRemoved().Name)
+		case m.GetRelist():
+			got = append(got, "relist")
+		}
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		r.t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestWatchFollowsItsSelector(t *testing.T) {
+	c := newRESTCaller(t)
+	c.commit(poolIn("a", "prod", 0))
+	c.commit(poolIn("b", "test", 0))
+	watch := c.listen("/v1/watch?kinds=pools&labelSelector=env=prod", "")
+	watch.batch("+a")
+	c.commit(poolIn("b", "prod", 0))
+	watch.batch("+b")
+	c.commit(poolIn("a", "test", 0))
+	watch.batch("-a")
+	c.expect(400, "GET /v1/watch?fieldSelector=nothing", "Accept: "+eventStream)
+}
+
+func TestWatchResumesWithWhatItMissed(t *testing.T) {
+	c := newRESTCaller(t)
+	zone := func(name string) {
+		c.commit(object(&provisionrv1.Zone{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.ZoneSpec{Domain: name + ".test"}}))
+	}
+	zone("kept")
+	zone("old")
+	const path = "/v1/watch?kinds=zones"
+	first, index := c.listen(path, ""), c.store.Read().Version().Index
+	first.batch("+default", "+kept", "+old")
+	zone("new")
+	c.expect(200, "DELETE /v1/zones/old")
+	c.expect(200, `PUT /v1/zones/default/records/a {"text": ["a"]}`)
+	c.listen(path, first.id).batch("+default", "+new", "-old")
+	c.listen(fmt.Sprint(path, "&index=", index), "").batch("+default", "+new", "-old")
+}
+
+func TestWatchOfAnotherHistoryStartsOver(t *testing.T) {
+	c := newRESTCaller(t)
+	for _, position := range []string{"index=999", "index=1&incarnation=7"} {
+		path := "/v1/watch?kinds=zones&" + position
+		watch := c.listen(path, "")
+		watch.batch("relist")
+		c.listen(path, watch.id).batch("+default")
+	}
+}
+
+func TestEventsResumeWithinOneLogEntry(t *testing.T) {
+	c := newRESTCaller(t)
+	_, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Apply(t.Context(), &provisionrv1.ApplyRequest{
+		Objects: []*provisionrv1.Object{pool("a", 0), pool("b", 0)},
+	})
+	c.ok(err)
+	id := ""
+	for _, want := range []string{"a", "b"} {
+		var e provisionrv1.Event
+		events := c.listen("/v1/events:watch?fieldSelector=reason=PoolCreated", id)
+		if events.read(&e); e.Pool != want {
+			t.Errorf("after %q: got %v, want pool %s", id, &e, want)
+		}
+		id = events.id
+	}
+}

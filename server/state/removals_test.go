@@ -1,0 +1,26 @@
+package state
+
+import (
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestForgottenRemovalsAreReported(t *testing.T) {
+	s := New()
+	for index := range uint64(3) {
+		tx := s.Begin()
+		tx.removed = make([]Removal, MaxRemovals)
+		tx.SetVersion(&provisionrv1.Version{Index: index + 1})
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		s.Publish()
+	}
+	if _, complete := s.Removals(1, s.Read()); complete {
+		t.Error("the removals after index 1 are said to be complete")
+	}
+	if rows, complete := s.Removals(2, s.Read()); !complete || len(rows) != MaxRemovals {
+		t.Errorf("after index 2: %d removals, complete: %v", len(rows), complete)
+	}
+}
