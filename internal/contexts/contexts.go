@@ -38,6 +38,8 @@ type Context struct {
 	SSHKey string `yaml:"sshKey,omitempty"`
 
 	dir string
+	// envToken is kept apart from Token so that it is never saved.
+	envToken string
 }
 
 // Path makes a path of the context absolute; "" stays "".

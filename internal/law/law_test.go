@@ -64,6 +64,7 @@ func TestForbidden(t *testing.T) {
 		{"internal", "agent"}, {"internal", "server"}, {"internal", "cmd"},
 		{"dnsserver", "agent"}, {"dnsserver", "server"},
 		{"cloudinit", "agent"}, {"cloudinit", "server"},
+		{"client", "server"}, {"client", "agent"}, {"client", "cmd"},
 		{"server", "cmd"}, {"agent", "cmd"},
 		{"server/api", "server/fsm"}, {"server/console", "server/fsm"}, {"server/console", "server/state"},
 		{"agent", "proto/provisionr"}, {"agent", "proto/raftlog"}, {"agent", "proto/member"},

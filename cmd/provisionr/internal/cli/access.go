@@ -154,7 +154,7 @@ func runIssue(ctx context.Context, c *client, s Streams, f issueFlags, user stri
 	if err != nil {
 		return err
 	}
-	ca, err := text(c.context.CA, c.context.Path(c.context.CAFile), "CA")
+	ca, err := c.context.ReadCA()
 	if err != nil {
 		return err
 	}

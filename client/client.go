@@ -1,0 +1,104 @@
+// Package client connects Go programs to a Provisionr cluster. The provisionr command and the OpenTofu provider use it.
+//
+// A [Client] offers the API's gRPC services. It talks to the first server that accepts a connection, and repeats a call on the
+// next one if that server dies or has lost its leader. A write that can take an idempotency key gets one, so it happens once.
+// The others issue credentials or administer servers; repeating one can, for example, leave an unused token.
+//
+// Errors are gRPC status errors: test them with status.Code, and show [Hint] to the user.
+package client
+
+import (
+	"context"
+	"crypto/tls"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/etag"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Config says where a cluster is and who is calling.
+type Config struct {
+	// Servers are HOST:PORT addresses, in order of preference. One is required.
+	Servers []string
+	// CA holds the cluster's CA certificates in PEM. It is required. Servers are verified by it, and not by host name.
+	CA []byte
+	// Cluster is the ID that the servers must prove. Default: any cluster of the CA.
+	Cluster string
+	// Certificate is a user's client certificate. Default: none.
+	Certificate *tls.Certificate
+	// Token is a bearer token, which takes precedence over the certificate. Default: none.
+	Token string
+}
+
+// LoadConfig returns the settings that the provisionr command uses for a context, or for the current one if name is empty. It
+// follows PROVISIONR_CONFIG, PROVISIONR_CONTEXT and PROVISIONR_TOKEN.
+func LoadConfig(name string) (Config, error) {
+	c, err := contexts.Choose(name)
+	if err != nil {
+		return Config{}, err
+	}
+	connection, err := c.Connection(c.Learned())
+	return Config(connection), err
+}
+
+// Client is safe for concurrent use.
+type Client struct {
+	// Conn serves any generated gRPC client, and must be closed.
+	*Conn
+
+	Access    provisionrv1.AccessServiceClient
+	Cluster   provisionrv1.ClusterServiceClient
+	Events    provisionrv1.EventServiceClient
+	Infra     provisionrv1.InfraServiceClient
+	Machines  provisionrv1.MachineServiceClient
+	Manifests provisionrv1.ManifestServiceClient
+	Pools     provisionrv1.PoolServiceClient
+	Rollouts  provisionrv1.RolloutServiceClient
+	Secrets   provisionrv1.SecretServiceClient
+	Vpns      provisionrv1.VpnServiceClient
+	Workflows provisionrv1.WorkflowServiceClient
+}
+
+// New returns a client, which connects at its first call.
+func New(config Config) (*Client, error) {
+	conn, err := newConn(config)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{
+		Conn:      conn,
+		Access:    provisionrv1.NewAccessServiceClient(conn),
+		Cluster:   provisionrv1.NewClusterServiceClient(conn),
+		Events:    provisionrv1.NewEventServiceClient(conn),
+		Infra:     provisionrv1.NewInfraServiceClient(conn),
+		Machines:  provisionrv1.NewMachineServiceClient(conn),
+		Manifests: provisionrv1.NewManifestServiceClient(conn),
+		Pools:     provisionrv1.NewPoolServiceClient(conn),
+		Rollouts:  provisionrv1.NewRolloutServiceClient(conn),
+		Secrets:   provisionrv1.NewSecretServiceClient(conn),
+		Vpns:      provisionrv1.NewVpnServiceClient(conn),
+		Workflows: provisionrv1.NewWorkflowServiceClient(conn),
+	}, nil
+}
+
+// ParseManifest reads and validates the YAML documents of a manifest. The file name appears in errors.
+func ParseManifest(file string, data []byte) ([]*provisionrv1.Object, error) {
+	return spec.Parse(file, data)
+}
+
+// IfMatch returns a context in which a write fails with codes.Aborted unless its object still has this metadata version.
+func IfMatch(ctx context.Context, version *provisionrv1.Version) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "if-match", etag.Of(version))
+}
+
+// IfAbsent returns a context in which a write fails with codes.Aborted if its object exists.
+func IfAbsent(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "if-none-match", "*")
+}
+
+// Hint returns what a person can do about an error, or "".
+func Hint(err error) string { return errs.HintOf(errs.FromRPC(err)) }

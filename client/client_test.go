@@ -1,0 +1,121 @@
+package client
+
+import (
+	"crypto/tls"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// connect returns a client of one server for each handler. A nil handler is a server that hangs before the TLS handshake.
+func connect(t *testing.T, handlers ...grpc.StreamHandler) *Client {
+	authority, key := must(pki.NewAuthority("c-test", time.Now())), must(pki.NewKey())
+	leaf := must(authority.Issue(pki.Leaf{ID: pki.ID{Cluster: "c-test", Kind: pki.Server, Name: "a"}, Key: &key.PublicKey, TTL: time.Hour}, time.Now()))
+	transport := credentials.NewTLS(&tls.Config{Certificates: []tls.Certificate{*must(pki.TLSCertificate(pki.EncodeCerts(leaf), key))}})
+	config := Config{CA: pki.EncodeCerts(authority.Cert), Token: "secret"}
+	for _, handler := range handlers {
+		listener := must(net.Listen("tcp", "127.0.0.1:0"))
+		t.Cleanup(func() { listener.Close() })
+		config.Servers = append(config.Servers, listener.Addr().String())
+		if handler != nil {
+			server := grpc.NewServer(grpc.Creds(transport), grpc.UnknownServiceHandler(handler))
+			go server.Serve(listener)
+			t.Cleanup(server.Stop)
+		}
+	}
+	c := must(New(config))
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+var errNoLeader = errs.New(errs.Unavailable, "no leader")
+
+// scaler reports the idempotency key of each request, and answers with the next of the results.
+func scaler(keys chan<- string, results ...error) grpc.StreamHandler {
+	return func(_ any, stream grpc.ServerStream) error {
+		var req provisionrv1.ScalePoolRequest
+		if stream.RecvMsg(&req) != nil || !slices.Contains(metadata.ValueFromIncomingContext(stream.Context(), "authorization"), "Bearer secret") {
+			return errs.New(errs.Unauthenticated, "no token")
+		}
+		keys <- req.RequestId
+		if err := results[min(len(keys), len(results))-1]; err != nil {
+			return err
+		}
+		return stream.SendMsg(&provisionrv1.WriteResponse{})
+	}
+}
+
+func TestCallPassesOverHungAndIsolatedServers(t *testing.T) {
+	keys := make(chan string, minAttempts)
+	for _, broken := range []grpc.StreamHandler{nil, scaler(keys, errNoLeader)} {
+		c := connect(t, broken, scaler(make(chan string, 1), nil))
+		if _, err := c.Pools.ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{}); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestRepeatedWriteKeepsItsKey(t *testing.T) {
+	keys, req := make(chan string, minAttempts), &provisionrv1.ScalePoolRequest{}
+	c := connect(t, scaler(keys, errNoLeader, nil))
+	must(c.Pools.ScalePool(t.Context(), req))
+	must(c.Pools.ScalePool(t.Context(), req))
+	if first, again, next := <-keys, <-keys, <-keys; first != again || first == next {
+		t.Errorf("keys: %q, repeated as %q, then %q for another call", first, again, next)
+	}
+}
+
+func TestRefusalIsNotRepeated(t *testing.T) {
+	c := connect(t, scaler(make(chan string, minAttempts), errs.New(errs.Denied, "no").WithHint("ask"), nil))
+	if _, err := c.Pools.ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{}); status.Code(err) != codes.PermissionDenied || Hint(err) != "ask" {
+		t.Errorf("got %v with the hint %q", err, Hint(err))
+	}
+}
+
+func TestWatchResumesOrStartsOver(t *testing.T) {
+	type responses = []*provisionrv1.WatchResponse
+	put := &provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Put{Put: &provisionrv1.Object{}}}
+	bookmark := &provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: &provisionrv1.Version{Index: 7}}}
+	relist := &provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}}
+	streams, indexes := []responses{{put}, {put, bookmark}, {relist}, {bookmark}}, make(chan uint64, 4)
+	c := connect(t, func(_ any, stream grpc.ServerStream) error {
+		var req provisionrv1.WatchRequest
+		_ = stream.RecvMsg(&req)
+		indexes <- req.Index
+		for _, r := range streams[len(indexes)-1] {
+			_ = stream.SendMsg(r)
+		}
+		return errs.New(errs.Canceled, "stopping")
+	})
+	want := responses{put, relist, put, bookmark, relist, bookmark}
+	for r, err := range c.Watch(t.Context(), nil) {
+		if !proto.Equal(r, want[0]) {
+			t.Fatalf("got %v, %v; want %v", r, err, want)
+		}
+		if want = want[1:]; len(want) == 0 {
+			break
+		}
+	}
+	if got := []uint64{<-indexes, <-indexes, <-indexes, <-indexes}; !slices.Equal(got, []uint64{0, 0, 7, 0}) {
+		t.Errorf("the streams started at %v", got)
+	}
+}

@@ -1,0 +1,178 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// maxMessage bounds a response: a list of 10,000 machines is about 10 MiB.
+	maxMessage = 64 << 20
+	// A call is tried minAttempts times, or once per server if there are more. The pauses add up to an election.
+	minAttempts  = 5
+	firstBackoff = 200 * time.Millisecond
+	maxBackoff   = 2 * time.Second
+)
+
+// Conn is a grpc.ClientConnInterface to all servers of a cluster.
+type Conn struct {
+	// channels[i] tries every server, starting with server i. gRPC passes over servers that do not accept a connection; moving to
+	// the next channel passes over one that accepts it but cannot serve. A channel connects when it is first used.
+	channels []*grpc.ClientConn
+	current  atomic.Int32
+}
+
+func newConn(config Config) (*Conn, error) {
+	if len(config.Servers) == 0 {
+		return nil, errs.New(errs.Invalid, "cannot connect: no servers are given")
+	}
+	var servers []resolver.Endpoint
+	for _, s := range config.Servers {
+		if _, _, err := net.SplitHostPort(s); err != nil {
+			return nil, errs.New(errs.Invalid, "cannot use server %q: %w", s, err).WithHint("use HOST:PORT, for example 127.0.0.1:7443")
+		}
+		servers = append(servers, resolver.Endpoint{Addresses: []resolver.Address{{Addr: s}}})
+	}
+	options, err := dialOptions(config)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{}
+	for i := range servers {
+		names := manual.NewBuilderWithScheme("provisionr")
+		names.InitialState(resolver.State{Endpoints: slices.Concat(servers[i:], servers[:i])})
+		channel, err := grpc.NewClient("provisionr:///cluster", append(options, grpc.WithResolvers(names))...)
+		if err != nil {
+			return nil, errors.Join(errs.New(errs.Internal, "cannot connect: %w", err), c.Close())
+		}
+		c.channels = append(c.channels, channel)
+	}
+	return c, nil
+}
+
+func dialOptions(config Config) ([]grpc.DialOption, error) {
+	roots, err := pki.ParseCerts(config.CA)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot use the CA: %w", err)
+	}
+	identity := pki.ClientConfig{Roots: func() []*x509.Certificate { return roots }, Cluster: config.Cluster}
+	if config.Certificate != nil {
+		identity.Certificate = func() (*tls.Certificate, error) { return config.Certificate, nil }
+	}
+	transport, err := pki.ClientTLS(identity)
+	if err != nil {
+		return nil, err
+	}
+	options := []grpc.DialOption{
+		grpc.WithTransportCredentials(credentials.NewTLS(transport)),
+		grpc.WithDefaultServiceConfig(streamRetries()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
+	}
+	if config.Token != "" {
+		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
+	}
+	return options, nil
+}
+
+// streamRetries is the service config with which gRPC repeats a stream that failed before it began.
+func streamRetries() string {
+	var streams []map[string]any
+	services := provisionrv1.File_provisionr_v1_services_proto.Services()
+	for i := range services.Len() {
+		for j := range services.Get(i).Methods().Len() {
+			if m := services.Get(i).Methods().Get(j); m.IsStreamingServer() || m.IsStreamingClient() {
+				streams = append(streams, map[string]any{"service": m.Parent().FullName(), "method": m.Name()})
+			}
+		}
+	}
+	names, _ := json.Marshal(streams) // Strings always encode.
+	return fmt.Sprintf(`{"methodConfig": [{"name": %s, "retryPolicy": {"maxAttempts": %d, "initialBackoff": "%gs", "maxBackoff": "%gs",
+		"backoffMultiplier": 2, "retryableStatusCodes": ["UNAVAILABLE"]}}]}`, names, minAttempts, firstBackoff.Seconds(), maxBackoff.Seconds())
+}
+
+// bearer sends a token with every call; gRPC refuses to send it without TLS.
+type bearer string
+
+func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Bearer " + string(b)}, nil
+}
+
+func (b bearer) RequireTransportSecurity() bool { return true }
+
+// Invoke makes a call, and repeats it on other servers while they are unavailable.
+func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
+	if m, ok := req.(proto.Message); ok {
+		req = withIdempotencyKey(m)
+	}
+	for attempt := 1; ; attempt++ {
+		used := c.current.Load()
+		err := c.channels[used].Invoke(ctx, method, req, resp, options...)
+		if status.Code(err) != codes.Unavailable || attempt == max(minAttempts, len(c.channels)) {
+			return errs.FromRPC(err)
+		}
+		if err := c.failOver(ctx, used, attempt); err != nil {
+			return err
+		}
+	}
+}
+
+// NewStream starts a stream. One that breaks after it began is not repeated, except by [Client.Watch].
+func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.channels[c.current.Load()].NewStream(ctx, desc, method, options...)
+}
+
+// failOver leaves a channel that failed, unless another call already has, and pauses before the next attempt.
+func (c *Conn) failOver(ctx context.Context, from int32, failures int) error {
+	c.current.CompareAndSwap(from, (from+1)%int32(len(c.channels)))
+	select {
+	case <-time.After(min(maxBackoff, firstBackoff<<min(failures-1, minAttempts))):
+		return nil
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+// Close ends all calls and connections.
+func (c *Conn) Close() (err error) {
+	for _, channel := range c.channels {
+		err = errors.Join(err, channel.Close())
+	}
+	return err
+}
+
+// withIdempotencyKey returns a copy of a request with a new key, if it can have one and has none.
+func withIdempotencyKey(req proto.Message) proto.Message {
+	if r, ok := req.(interface{ GetDryRun() bool }); ok && r.GetDryRun() {
+		return req
+	}
+	m := req.ProtoReflect()
+	if field := provisionrv1.IdempotencyField(m.Descriptor()); field != nil && m.IsValid() && !m.Has(field) {
+		req = proto.Clone(req)
+		req.ProtoReflect().Set(field, protoreflect.ValueOfString(rand.Text()))
+	}
+	return req
+}

@@ -1,0 +1,100 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/client"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Apply a manifest in the current context, and wait for its machines.
+func Example() {
+	config, err := client.LoadConfig("")
+	if err != nil {
+		log.Fatal(err)
+	}
+	c, err := client.New(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	objects, err := client.ParseManifest("web.yaml", []byte(`
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web}
+spec: {size: 2, os: {distribution: debian, release: "12"}}`))
+	if err != nil {
+		log.Fatal(err)
+	}
+	applied, err := c.Manifests.Apply(context.Background(), &provisionrv1.ApplyRequest{Objects: objects, Wait: durationpb.New(10 * time.Minute)})
+	if err != nil {
+		log.Fatalf("%v\n%s", err, client.Hint(err))
+	}
+	for _, m := range applied.Machines {
+		fmt.Println(m.Spec.Fqdn)
+	}
+}
+
+// Connect with a token and no context file.
+func ExampleNew() {
+	c, err := client.New(client.Config{
+		Servers: []string{"cp-1.example.com:7443", "cp-2.example.com:7443", "cp-3.example.com:7443"},
+		CA:      []byte(os.Getenv("CLUSTER_CA")),
+		Token:   os.Getenv("PROVISIONR_TOKEN"),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+}
+
+// The remaining examples use a client from New.
+var (
+	c   *client.Client
+	ctx = context.Background()
+)
+
+// Add one machine, without losing somebody else's concurrent change.
+func ExampleIfMatch() {
+	for {
+		pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: "web"})
+		if err != nil {
+			log.Fatal(err)
+		}
+		_, err = c.Pools.ScalePool(client.IfMatch(ctx, pool.Metadata.Version), &provisionrv1.ScalePoolRequest{Name: "web", Size: pool.Spec.Size + 1})
+		if err == nil {
+			return
+		}
+		if status.Code(err) != codes.Aborted {
+			log.Fatal(err)
+		}
+	}
+}
+
+// Keep the backends of a load balancer current.
+func ExampleClient_Watch() {
+	backends := map[string]string{}
+	for r, err := range c.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"machines"}, Pool: "web", FieldSelector: "status.phase=ready"}) {
+		switch m := r.GetPut().GetMachine(); {
+		case err != nil:
+			log.Fatal(err)
+		case m != nil:
+			backends[m.Metadata.Name] = m.Spec.Fqdn
+		case r.GetRemoved() != nil:
+			delete(backends, r.GetRemoved().Name)
+		case r.GetRelist():
+			clear(backends)
+		case r.GetBookmark() != nil:
+			fmt.Println("backends:", backends)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package contexts
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+)
+
+// Choose returns a context of the user's file: the named one, else $PROVISIONR_CONTEXT, else the current one. $PROVISIONR_TOKEN
+// replaces its credentials.
+func Choose(name string) (*Context, error) {
+	path, err := DefaultPath()
+	if err != nil {
+		return nil, err
+	}
+	file, err := Load(path)
+	if err != nil {
+		return nil, err
+	}
+	c, err := file.Select(cmp.Or(name, os.Getenv("PROVISIONR_CONTEXT")))
+	if err != nil {
+		return nil, err
+	}
+	c.envToken = os.Getenv("PROVISIONR_TOKEN")
+	return c, nil
+}
+
+// Connection is a context with its files read. It converts to client.Config, which describes the fields.
+type Connection struct {
+	Servers     []string
+	CA          []byte
+	Cluster     string
+	Certificate *tls.Certificate
+	Token       string
+}
+
+// Connection reads the context's files. Learned servers come after its own, and learned authorities are trusted as well.
+func (c *Context) Connection(learned Learned) (Connection, error) {
+	conn := Connection{Servers: slices.Clone(c.Servers), Cluster: c.Cluster, Token: cmp.Or(c.envToken, c.Token)}
+	for _, s := range learned.Servers {
+		if !slices.Contains(conn.Servers, s) {
+			conn.Servers = append(conn.Servers, s)
+		}
+	}
+	var err error
+	if c.Certificate != "" && c.envToken == "" {
+		if conn.Certificate, err = c.readCertificate(); err != nil {
+			return conn, err
+		}
+	}
+	if conn.CA, err = c.ReadCA(); err != nil {
+		return conn, err
+	}
+	roots, err := pki.ParseCerts(conn.CA)
+	if err != nil {
+		return conn, errs.New(errs.Invalid, "cannot use the CA of context %s: %w", c.Name, err)
+	}
+	if more, err := pki.ParseCerts([]byte(learned.CA)); err == nil {
+		more = slices.DeleteFunc(more, func(root *x509.Certificate) bool { return slices.ContainsFunc(roots, root.Equal) })
+		conn.CA = pki.EncodeCerts(append(roots, more...)...)
+	}
+	if len(conn.Servers) == 0 {
+		return conn, errs.New(errs.Invalid, "cannot connect: context %s has no servers", c.Name).WithHint("pass --server HOST:PORT")
+	}
+	if conn.Token == "" && c.TokenFile != "" {
+		var token []byte
+		token, err = c.read(c.TokenFile, "token")
+		conn.Token = strings.TrimSpace(string(token))
+	}
+	return conn, err
+}
+
+// ReadCA returns the context's CA certificates in PEM.
+func (c *Context) ReadCA() ([]byte, error) {
+	if c.CA != "" {
+		return []byte(c.CA), nil
+	}
+	return c.read(c.CAFile, "CA")
+}
+
+func (c *Context) readCertificate() (*tls.Certificate, error) {
+	chain, err := c.read(c.Certificate, "certificate")
+	if err != nil {
+		return nil, err
+	}
+	data, err := c.read(c.Key, "key")
+	if err != nil {
+		return nil, err
+	}
+	key, err := pki.ParseKey(data)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot use the key of context %s: %w", c.Name, err)
+	}
+	certificate, err := pki.TLSCertificate(chain, key)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot use the certificate of context %s: %w", c.Name, err)
+	}
+	if time.Now().After(certificate.Leaf.NotAfter) {
+		return nil, errs.New(errs.Unauthenticated, "cannot use the certificate of context %s: it expired on %s", c.Name,
+			certificate.Leaf.NotAfter.Format(time.DateOnly)).WithHint("ask an admin to run `provisionr user issue-cert`")
+	}
+	return certificate, nil
+}
+
+func (c *Context) read(path, what string) ([]byte, error) {
+	if path == "" {
+		return nil, errs.New(errs.Invalid, "cannot connect: the context has no %s", what)
+	}
+	data, err := os.ReadFile(c.Path(path))
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot read the %s of the context: %w", what, err)
+	}
+	return data, nil
+}
