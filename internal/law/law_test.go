@@ -102,7 +102,7 @@ func TestOwners(t *testing.T) {
 		owners  []string
 	}{
 		{"github.com/hashicorp/raft", []string{"server/consensus"}},
-		{"github.com/hashicorp/go-memdb", []string{"server/state"}},
+		{"github.com/google/btree", []string{"server/state"}},
 		{"github.com/miekg/dns", []string{"dnsserver", "agent/prove", "agent/stub", "e2e"}},
 		{"buf.build/go/protovalidate", []string{"internal/spec", "server/api"}},
 		{"github.com/vishvananda/netlink", []string{"server/host", "server/provider/local", "e2e"}},

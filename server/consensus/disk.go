@@ -151,7 +151,7 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	if err != nil {
 		return diskError("write the snapshot", err)
 	}
-	if err := (stored{s}).Persist(sink); err != nil {
+	if err := (stored{s, &d.storage.logs.snapshotLevel}).Persist(sink); err != nil {
 		return diskError("write the snapshot", err)
 	}
 	if last == 0 {

@@ -9,7 +9,8 @@
 // A restore replaces the state of all members at once by one in which they are the members: no crash leaves one that has
 // no record, or a history of which nobody can say that it is newer than the one that was left.
 //
-// The data directory holds the log and the votes (raft-boltdb) and snapshots; docs/adr/0001-raft-log-store.md says why. Each log entry carries a checksum. A log or snapshot that cannot be read whole keeps the member from
+// The data directory holds the log (raft-boltdb and a journal), the votes and snapshots; docs/adr/0001-raft-log-store.md says why.
+// Each log entry carries a checksum. A log or snapshot that cannot be read whole keeps the member from
 // starting, with a remedy, and a disk that is nearly full refuses writes before the votes could not be written any more.
 //
 // A member that is alone goes on leading, and so reading, while its disk is full. Among others it gives up leading, and

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +26,7 @@ func (n *Node) HandOver() {
 	}
 }
 
-// Transfer has the leader, whoever that is, hand over to a member, or to the one that has caught up best where none is named. It
+// Transfer has the leader, whoever that is, hand over to a member, or to any that is up to date where none is named. It
 // returns who leads then.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
 	before := n.Leader()
@@ -64,15 +65,25 @@ func (n *Node) TransferLocal(ctx context.Context, to string) error {
 	if r.State() != raft.Leader {
 		return n.notLeader()
 	}
-	if to == "" {
-		return n.awaitChange(ctx, "hand over", r.LeadershipTransfer())
+	candidates := slices.DeleteFunc(n.voters(), func(s raft.Server) bool {
+		return string(s.ID) == n.config.Name || to != "" && string(s.ID) != to
+	})
+	who := "other server"
+	if to != "" {
+		who = "server " + to
 	}
-	for _, s := range n.configuration() {
-		if string(s.ID) == to && s.Suffrage == raft.Voter {
-			return n.awaitChange(ctx, "hand over to "+to, r.LeadershipTransferToServer(s.ID, s.Address))
-		}
+	if len(candidates) == 0 {
+		return errs.New(errs.NotFound, "there is no %s that can lead", who).WithHint("`provisionr cluster members` shows all; a learner cannot lead yet")
 	}
-	return errs.New(errs.NotFound, "there is no server %s that can lead", to).WithHint("`provisionr cluster members` shows all; a learner cannot lead yet")
+	// Raft refuses writes during a transfer, and would also choose a server that is down.
+	search, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	next, found := n.transport.firstToReplicate(search, candidates)
+	if !found {
+		return errs.New(errs.Unavailable, "cannot hand over: no %s is reachable and up to date", who).
+			WithHint("%s still leads; `provisionr cluster members` shows the state of the others", n.config.Name)
+	}
+	return n.awaitChange(ctx, "hand over to "+string(next.ID), r.LeadershipTransferToServer(next.ID, next.Address))
 }
 
 // Fault returns what keeps this member from writing, or nil.

@@ -106,6 +106,11 @@ func (n *Node) IsLeader() bool {
 	return term != nil
 }
 
+func (n *Node) leadsIn(term uint64) bool {
+	r := n.raft.Load()
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+}
+
 // VerifyLeader confirms with a majority that this member leads.
 func (n *Node) VerifyLeader(ctx context.Context) error {
 	term, _ := n.leading.now()

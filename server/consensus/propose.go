@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -192,9 +193,12 @@ func (n *Node) canFollow() error {
 	if full == nil || n.alone() {
 		return nil
 	}
-	if r := n.raft.Load(); r.State() == raft.Leader {
+	if n.raft.Load().State() == raft.Leader && !n.resigning.Swap(true) {
 		// Where nobody can take over it leads on; the next write asks again.
-		_ = r.LeadershipTransfer()
+		go func() {
+			defer n.resigning.Store(false)
+			_ = n.TransferLocal(n.ctx, "")
+		}()
 	}
 	return full.WithHint("free space on that disk, or ask another server; nothing was lost")
 }
@@ -236,6 +240,10 @@ func callLeader[T any](ctx context.Context, n *Node,
 		conn, err := n.config.Conns.Conn(ctx, leader)
 		if err != nil {
 			return none, errs.New(errs.Unavailable, "cannot reach the leader %s: %w", leader, err)
+		}
+		if conn.GetState() == connectivity.TransientFailure {
+			// The leader may have restarted a moment ago, and gRPC would not try again for up to a second.
+			conn.ResetConnectBackoff()
 		}
 		value, err := there(ctx, memberv1.NewMemberServiceClient(conn))
 		return value, errs.FromRPC(err)

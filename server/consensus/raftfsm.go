@@ -16,6 +16,8 @@ type raftFSM struct {
 	fsm *fsm.FSM
 	// restores counts the snapshots that replaced the state.
 	restores *atomic.Uint64
+	// snapshotLevel is set to the feature level of each snapshot that is on disk.
+	snapshotLevel *atomic.Uint32
 }
 
 // Apply answers []fsm.Result, nil where the FSM has stopped.
@@ -33,24 +35,38 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return stored{s}, nil
+	return stored{s, f.snapshotLevel}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	f.restores.Add(1)
-	return f.fsm.Restore(r)
+	if err := f.fsm.Restore(r); err != nil {
+		return err
+	}
+	s, err := f.fsm.Snapshot()
+	if err == nil {
+		f.snapshotLevel.Store(s.FeatureLevel())
+	}
+	return err
 }
 
 // stored is a state on its way to a snapshot.
-type stored struct{ snapshot *state.Snapshot }
+type stored struct {
+	snapshot *state.Snapshot
+	level    *atomic.Uint32
+}
 
 func (s stored) Persist(sink raft.SnapshotSink) error {
 	if err := s.snapshot.Save(sink); err != nil {
 		_ = sink.Cancel()
 		return err
 	}
-	return sink.Close()
+	if err := sink.Close(); err != nil {
+		return err
+	}
+	s.level.Store(s.snapshot.FeatureLevel())
+	return nil
 }
 
 func (stored) Release() {}

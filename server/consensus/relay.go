@@ -19,48 +19,24 @@ type relay struct {
 	*raft.NetworkTransport
 	inbox   chan raft.RPC
 	commits chan *memberv1.LogPosition
+	// leads reports whether this member is the leader of a term.
+	leads func(term uint64) bool
 
 	// sent numbers the outgoing AppendEntries requests.
-	sent atomic.Uint64
-	mu   sync.Mutex
-	// accepted is the number of the newest request that each follower has accepted.
-	accepted map[raft.ServerID]uint64
+	sent     atomic.Uint64
+	mu       sync.Mutex
+	accepted map[raft.ServerID]progress
 }
 
-func newRelay(network *raft.NetworkTransport) *relay {
+func newRelay(network *raft.NetworkTransport, leads func(term uint64) bool) *relay {
 	return &relay{
 		NetworkTransport: network, inbox: make(chan raft.RPC), commits: make(chan *memberv1.LogPosition, maxCommitNotices),
-		accepted: map[raft.ServerID]uint64{},
+		accepted: map[raft.ServerID]progress{}, leads: leads,
 	}
 }
 
 // Consumer implements raft.Transport.
 func (r *relay) Consumer() <-chan raft.RPC { return r.inbox }
-
-// AppendEntries implements raft.Transport.
-func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	number := r.sent.Add(1)
-	err := r.NetworkTransport.AppendEntries(id, to, req, resp)
-	if err == nil && resp.Success {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.accepted[id] = max(r.accepted[id], number)
-	}
-	return err
-}
-
-// confirmedAfter reports whether a majority of the voters, counting the leader, has accepted a request with a higher number.
-func (r *relay) confirmedAfter(number uint64, leader string, voters []raft.Server) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	confirmed := 0
-	for _, s := range voters {
-		if string(s.ID) == leader || r.accepted[s.ID] > number {
-			confirmed++
-		}
-	}
-	return confirmed > len(voters)/2
-}
 
 // noteCommit passes on what the leader said is committed. Leaders of older releases say nothing.
 func (r *relay) noteCommit(p *memberv1.LogPosition) {

@@ -31,7 +31,7 @@ const (
 	// lockTimeout is how long another process may keep the files.
 	lockTimeout = time.Second
 
-	logFile, votesFile, restoreMark = "log.db", "votes.db", "restore.pending"
+	logFile, journalFile, votesFile, restoreMark = "log.db", "log.journal", "votes.db", "restore.pending"
 )
 
 // storage is the data directory, opened.
@@ -77,12 +77,12 @@ func openStorage(dir string, minFree int64, log hclog.Logger) (_ *storage, err e
 		return nil, err
 	}
 	s.votes, s.closers = votes, append(s.closers, votes)
-	entries, err := openBolt("open the Raft log", filepath.Join(dir, logFile))
+	entries, err := openLogStore(dir)
 	if err != nil {
 		return nil, err
 	}
 	s.closers = append(s.closers, entries)
-	s.logs = &guardedLog{BoltStore: entries, dir: dir, minFree: uint64(minFree)}
+	s.logs = &guardedLog{logStore: entries, dir: dir, minFree: uint64(minFree)}
 	if s.cache, err = raft.NewLogCache(cachedEntries, s.logs); err != nil {
 		return nil, errs.New(errs.Internal, "cannot open the Raft log: %w", err)
 	}
@@ -190,7 +190,7 @@ func freeBytes(dir string) (uint64, error) {
 
 // guardedLog refuses entries while the disk is nearly full, so that what must be written on the way down still can be.
 type guardedLog struct {
-	*raftboltdb.BoltStore
+	*logStore
 	dir     string
 	minFree uint64
 	// failed is why the last write failed; nil after one that succeeded.
@@ -204,7 +204,7 @@ func (l *guardedLog) StoreLogs(entries []*raft.Log) error {
 		l.failed.Store(full)
 		return full
 	}
-	if err := l.BoltStore.StoreLogs(entries); err != nil {
+	if err := l.logStore.StoreLogs(entries); err != nil {
 		failed := diskError("write the Raft log", err)
 		l.failed.Store(failed)
 		return failed
@@ -226,7 +226,7 @@ func (l *guardedLog) full() *errs.Error {
 
 // seal returns the checksum that a log entry carries.
 func seal(data []byte) []byte {
-	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)))
+	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(data, castagnoli))
 }
 
 // intact reports whether an entry is as it was proposed. Entries of Raft itself carry no checksum.

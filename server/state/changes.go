@@ -136,11 +136,11 @@ func (tx *Tx) note(t Table, row any) {
 	change := Row{Table: t}
 	if claim, ok := row.(*provisionrv1.AddressClaim); ok {
 		change.Name = claim.GetNetwork() + "/" + claim.GetAddress()
-		change.Before, _ = tx.txn.First(memTables[t], idIndex, claimKey(claim.GetNetwork(), claim.GetAddress()))
+		change.Before = get[any](&tx.Snapshot, t, claimKey(claim.GetNetwork(), claim.GetAddress()))
 	} else if named, ok := row.(named); ok {
 		change.Name = named.GetMetadata().GetName()
 		if t != TableMachines {
-			change.Before, _ = tx.txn.First(memTables[t], idIndex, key(change.Name))
+			change.Before = get[any](&tx.Snapshot, t, key(change.Name))
 		}
 	}
 	tx.rows = append(tx.rows, change)

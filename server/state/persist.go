@@ -64,11 +64,7 @@ var ErrTorn = errors.New("the snapshot is torn or damaged")
 
 // Restore replaces the whole state by what Save wrote and publishes it. After an error the state is as it was.
 func (s *Store) Restore(r io.Reader) error {
-	db, err := newDB()
-	if err != nil {
-		return err
-	}
-	fresh := &Store{db: db, watchers: map[Table]chan struct{}{}}
+	fresh := New()
 	tx := fresh.Begin()
 	if err := load(tx, r); err != nil {
 		tx.Abort()
@@ -77,10 +73,12 @@ func (s *Store) Restore(r io.Reader) error {
 	if err := tx.Commit(); err != nil {
 		return err
 	}
-	s.db = db
+	s.writer.Lock()
+	defer s.writer.Unlock()
+	s.head = fresh.head
 	s.pending = 0
 	s.names.forget()
-	s.removals.reset((&Snapshot{txn: db.Txn(false)}).Version().GetIndex())
+	s.removals.reset(fresh.head.Version().GetIndex())
 	s.publish(^Table(0))
 	return nil
 }
@@ -128,7 +126,7 @@ func load(tx *Tx, r io.Reader) error {
 			return err
 		}
 	}
-	tx.putMeta(m)
+	tx.meta = m
 	return tx.rebuildNames()
 }
 

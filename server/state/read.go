@@ -5,8 +5,6 @@ import (
 	"iter"
 	"net/netip"
 
-	"github.com/hashicorp/go-memdb"
-
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
@@ -14,85 +12,24 @@ import (
 // Snapshot is the state at one version. It is immutable and safe for concurrent use; so are its rows, which nobody may
 // change.
 type Snapshot struct {
-	txn *memdb.Txn
+	// indexes lists those of each table, the primary one first.
+	indexes map[Table][]tableIndex
+	trees   []tree
+	meta    meta
 	// publication counts the publications of the store: see [Store.Changes].
 	publication uint64
 }
 
-// get returns the row with the key of a unique index, or nil.
-func get[T any](s *Snapshot, t Table, k []byte) T {
-	raw, err := s.txn.First(memTables[t], idIndex, k)
-	row, _ := raw.(T)
-	if err != nil {
-		var none T
-		return none
-	}
-	return row
-}
-
-// first returns the first row of an index at or below a prefix, or nil.
-func first[T any](s *Snapshot, t Table, index string, prefix []byte) T {
-	for row := range scan[T](s, t, index, prefix) {
-		return row
-	}
-	var none T
-	return none
-}
-
-// scan yields the rows of an index whose keys begin with the prefix, in the order of their keys.
-func scan[T any](s *Snapshot, t Table, index string, prefix []byte) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		it, err := s.txn.Get(memTables[t], index, prefix)
-		if err != nil {
-			return
-		}
-		drain(it, yield)
-	}
-}
-
-// from yields the rows of an index from a key on.
-func from[T any](s *Snapshot, t Table, index string, k []byte) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		it, err := s.txn.LowerBound(memTables[t], index, k)
-		if err != nil {
-			return
-		}
-		drain(it, yield)
-	}
-}
-
-func drain[T any](it memdb.ResultIterator, yield func(T) bool) {
-	for raw := it.Next(); raw != nil; raw = it.Next() {
-		if row, ok := raw.(T); ok && !yield(row) {
-			return
-		}
-	}
-}
-
-func (s *Snapshot) readMeta() *meta {
-	raw, err := s.txn.First(metaTable, idIndex, []byte{0})
-	if err != nil {
-		return nil
-	}
-	m, _ := raw.(*meta)
-	return m
-}
-
 // Version returns the log position that the snapshot includes; it is zero before the first entry.
 func (s *Snapshot) Version() *provisionrv1.Version {
-	if m := s.readMeta(); m != nil && m.version != nil {
-		return m.version
+	if s.meta.version != nil {
+		return s.meta.version
 	}
 	return &provisionrv1.Version{}
 }
 
 // MachineCount returns how many machine records there are, gone ones included.
-func (s *Snapshot) MachineCount() int {
-	if m := s.readMeta(); m != nil {
-		return m.machines
-	}
-	return 0
-}
+func (s *Snapshot) MachineCount() int { return s.meta.machines }
 
 // Cluster returns the cluster record, or nil before InitCluster.
 func (s *Snapshot) Cluster() *provisionrv1.Cluster {
@@ -199,12 +136,7 @@ func (s *Snapshot) ClaimsOf(machineID string) iter.Seq[*provisionrv1.AddressClai
 
 // LastClaim returns the claim of the highest address of a network, or nil.
 func (s *Snapshot) LastClaim(network string) *provisionrv1.AddressClaim {
-	it, err := s.txn.GetReverse(memTables[TableClaims], idIndex, key(network))
-	if err != nil {
-		return nil
-	}
-	c, _ := it.Next().(*provisionrv1.AddressClaim)
-	return c
+	return last[*provisionrv1.AddressClaim](s, TableClaims, idIndex, key(network))
 }
 
 // LeastRecentlyReleased returns the claim whose address has been free for longest, or nil.

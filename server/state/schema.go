@@ -2,10 +2,7 @@ package state
 
 import (
 	"encoding/binary"
-	"fmt"
 	"net/netip"
-
-	"github.com/hashicorp/go-memdb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -53,18 +50,13 @@ const (
 	MaxApplied = 65536
 )
 
-// The names of memdb tables and indexes.
-const (
-	idIndex = "id"
-
-	clusterTable = "cluster"
-	metaTable    = "meta"
-)
+// idIndex is the name of every table's primary index.
+const idIndex = "id"
 
 var memTables = map[Table]string{
 	TablePools: "pools", TableMachines: "machines", TableSlots: "slots", TableClaims: "claims", TableZones: "zones",
 	TableNetworks: "networks", TableProviders: "providers", TableUsers: "users", TableTokens: "tokens",
-	TableMembers: "members", TableProofs: "proofs", TableEvents: "events", TableCluster: clusterTable,
+	TableMembers: "members", TableProofs: "proofs", TableEvents: "events", TableCluster: "cluster",
 	TableAuthorities: "authorities", TableJoinTokens: "join_tokens",
 	TableVpns: "vpns", TableVpnPeers: "vpn_peers", TableSecrets: "secrets", TableZoneKeys: "zone_keys", TableRevisions: "revisions",
 	TableRevocations: "revocations",
@@ -98,44 +90,31 @@ type singleton struct {
 // index orders a table by a key made from a row; a nil key leaves the row out.
 type index[T any] func(T) []byte
 
-func (f index[T]) FromObject(raw any) (bool, []byte, error) {
-	row, ok := raw.(T)
-	if !ok {
-		return false, nil, fmt.Errorf("row of type %T in the wrong table", raw)
-	}
-	key := f(row)
-	return key != nil, key, nil
+func (f index[T]) keyOf(row any) []byte { return f(row.(T)) }
+
+// indexer is an [index] of any type of row.
+type indexer interface{ keyOf(row any) []byte }
+
+// tableSchema is a table's unique primary index and its other indexes by name.
+type tableSchema struct {
+	table  Table
+	id     indexer
+	others map[string]indexer
 }
 
-func (f index[T]) FromArgs(args ...any) ([]byte, error) {
-	key, ok := args[0].([]byte)
-	if !ok || len(args) != 1 {
-		return nil, fmt.Errorf("an index is asked by one key of bytes")
-	}
-	return key, nil
-}
-
-func unique(indexer memdb.Indexer) *memdb.IndexSchema {
-	return &memdb.IndexSchema{Name: idIndex, Unique: true, Indexer: indexer}
-}
-
-func table(t Table, id memdb.Indexer, others map[string]memdb.Indexer) *memdb.TableSchema {
-	indexes := map[string]*memdb.IndexSchema{idIndex: unique(id)}
-	for name, indexer := range others {
-		indexes[name] = &memdb.IndexSchema{Name: name, AllowMissing: true, Indexer: indexer}
-	}
-	return &memdb.TableSchema{Name: memTables[t], Indexes: indexes}
+func table(t Table, id indexer, others map[string]indexer) tableSchema {
+	return tableSchema{t, id, others}
 }
 
 type named interface{ GetMetadata() *provisionrv1.Metadata }
 
 func byName[T named](row T) []byte { return key(row.GetMetadata().GetName()) }
 
-func schema() *memdb.DBSchema {
-	none := map[string]memdb.Indexer{}
-	tables := []*memdb.TableSchema{
+func schema() []tableSchema {
+	none := map[string]indexer{}
+	return []tableSchema{
 		table(TablePools, index[*provisionrv1.Pool](byName[*provisionrv1.Pool]), none),
-		table(TableMachines, index[*provisionrv1.Machine](byName[*provisionrv1.Machine]), map[string]memdb.Indexer{
+		table(TableMachines, index[*provisionrv1.Machine](byName[*provisionrv1.Machine]), map[string]indexer{
 			"pool": index[*provisionrv1.Machine](func(m *provisionrv1.Machine) []byte {
 				return appendUint(key(m.GetSpec().GetPool()), uint64(m.GetSpec().GetIndex()))
 			}),
@@ -152,7 +131,7 @@ func schema() *memdb.DBSchema {
 				return key(m.GetStatus().GetFacts().GetVpnPublicKey())
 			}),
 		}),
-		table(TableSlots, index[*provisionrv1.Slot](byName[*provisionrv1.Slot]), map[string]memdb.Indexer{
+		table(TableSlots, index[*provisionrv1.Slot](byName[*provisionrv1.Slot]), map[string]indexer{
 			"pool": index[*provisionrv1.Slot](func(s *provisionrv1.Slot) []byte {
 				return appendUint(key(s.GetPool()), uint64(s.GetIndex()))
 			}),
@@ -160,7 +139,7 @@ func schema() *memdb.DBSchema {
 		}),
 		table(TableClaims, index[*provisionrv1.AddressClaim](func(c *provisionrv1.AddressClaim) []byte {
 			return claimKey(c.GetNetwork(), c.GetAddress())
-		}), map[string]memdb.Indexer{
+		}), map[string]indexer{
 			"machine": index[*provisionrv1.AddressClaim](func(c *provisionrv1.AddressClaim) []byte {
 				if c.GetMachine() == "" {
 					return nil
@@ -178,13 +157,13 @@ func schema() *memdb.DBSchema {
 		table(TableNetworks, index[*provisionrv1.Network](byName[*provisionrv1.Network]), none),
 		table(TableProviders, index[*provisionrv1.Provider](byName[*provisionrv1.Provider]), none),
 		table(TableUsers, index[*provisionrv1.User](byName[*provisionrv1.User]), none),
-		table(TableTokens, index[*provisionrv1.Token](byName[*provisionrv1.Token]), map[string]memdb.Indexer{
+		table(TableTokens, index[*provisionrv1.Token](byName[*provisionrv1.Token]), map[string]indexer{
 			"user": index[*provisionrv1.Token](func(t *provisionrv1.Token) []byte { return key(t.GetUser()) }),
 		}),
 		table(TableMembers, index[*provisionrv1.Member](byName[*provisionrv1.Member]), none),
 		table(TableProofs, index[*provisionrv1.Proof](func(p *provisionrv1.Proof) []byte {
 			return key(p.GetMachine(), p.GetAssumption(), p.GetObserver())
-		}), map[string]memdb.Indexer{
+		}), map[string]indexer{
 			"observer": index[*provisionrv1.Proof](func(p *provisionrv1.Proof) []byte { return key(p.GetObserver()) }),
 		}),
 		table(TableEvents, index[*provisionrv1.Event](func(e *provisionrv1.Event) []byte { return versionKey(e.GetVersion()) }), none),
@@ -193,20 +172,20 @@ func schema() *memdb.DBSchema {
 		table(TableJoinTokens, index[*raftlogv1.JoinToken](func(t *raftlogv1.JoinToken) []byte { return key(t.GetId()) }), none),
 		table(TableRevocations, index[*raftlogv1.Revocation](func(r *raftlogv1.Revocation) []byte { return key(r.GetId()) }), none),
 		table(TableVpns, index[*provisionrv1.Vpn](byName[*provisionrv1.Vpn]), none),
-		table(TableVpnPeers, index[*provisionrv1.VpnPeer](byName[*provisionrv1.VpnPeer]), map[string]memdb.Indexer{
+		table(TableVpnPeers, index[*provisionrv1.VpnPeer](byName[*provisionrv1.VpnPeer]), map[string]indexer{
 			"vpn": index[*provisionrv1.VpnPeer](func(p *provisionrv1.VpnPeer) []byte {
 				return claimKey(p.GetSpec().GetVpn(), p.GetAddress())
 			}),
 		}),
 		table(TableSecrets, index[*provisionrv1.Secret](byName[*provisionrv1.Secret]), none),
-		table(TableZoneKeys, index[*provisionrv1.ZoneKey](byName[*provisionrv1.ZoneKey]), map[string]memdb.Indexer{
+		table(TableZoneKeys, index[*provisionrv1.ZoneKey](byName[*provisionrv1.ZoneKey]), map[string]indexer{
 			"origin": index[*provisionrv1.ZoneKey](func(k *provisionrv1.ZoneKey) []byte { return key(k.GetOrigin()) }),
 		}),
 		table(TableRevisions, index[*provisionrv1.Revision](func(r *provisionrv1.Revision) []byte {
 			return appendUint(key(r.GetPool()), r.GetGeneration())
 		}), none),
 		table(TableWorkflows, index[*provisionrv1.Workflow](byName[*provisionrv1.Workflow]), none),
-		table(TableRuns, index[*provisionrv1.WorkflowRun](byName[*provisionrv1.WorkflowRun]), map[string]memdb.Indexer{
+		table(TableRuns, index[*provisionrv1.WorkflowRun](byName[*provisionrv1.WorkflowRun]), map[string]indexer{
 			"active": index[*provisionrv1.WorkflowRun](func(r *provisionrv1.WorkflowRun) []byte {
 				if r.GetEnded() != nil {
 					return nil
@@ -225,16 +204,10 @@ func schema() *memdb.DBSchema {
 		}),
 		table(tableNames, index[*NameOwner](func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
 		table(tableApplied, index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }),
-			map[string]memdb.Indexer{
+			map[string]indexer{
 				"version": index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return versionKey(a.GetVersion()) }),
 			}),
-		{Name: metaTable, Indexes: map[string]*memdb.IndexSchema{idIndex: unique(index[*meta](func(*meta) []byte { return []byte{0} }))}},
 	}
-	s := &memdb.DBSchema{Tables: map[string]*memdb.TableSchema{}}
-	for _, t := range tables {
-		s.Tables[t.Name] = t
-	}
-	return s
 }
 
 // key joins parts so that no two lists of parts give the same key and none is a prefix of a longer part. Parts hold no

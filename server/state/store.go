@@ -1,12 +1,9 @@
 package state
 
 import (
-	"errors"
-	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/hashicorp/go-memdb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -14,7 +11,12 @@ import (
 // Store holds the state of one member. Reading is safe from everywhere; writing belongs to the FSM alone.
 type Store struct {
 	current atomic.Pointer[Snapshot]
-	db      *memdb.MemDB
+
+	// writer is held during a transaction or a publication.
+	writer sync.Mutex
+	// head is the state that transactions change in place, and undo reverses the writes of the open one.
+	head Snapshot
+	undo []undo
 	// pending are the tables that committed transactions touched since the last Publish.
 	pending Table
 	// names is the log of recent changes that affect DNS.
@@ -28,18 +30,14 @@ type Store struct {
 }
 
 // New returns an empty store.
-func New() *Store {
-	db, err := newDB()
-	if err != nil {
-		// The schema is constant, so any test would catch this.
-		panic(fmt.Sprintf("state: the schema does not hold: %v", err))
-	}
-	s := &Store{db: db, watchers: map[Table]chan struct{}{}}
-	s.current.Store(&Snapshot{txn: db.Txn(false)})
+func New() *Store { return newStore(emptySnapshot()) }
+
+func newStore(head Snapshot) *Store {
+	head.publication = 0
+	s := &Store{head: head, watchers: map[Table]chan struct{}{}}
+	s.current.Store(new(head.clone()))
 	return s
 }
-
-func newDB() (*memdb.MemDB, error) { return memdb.NewMemDB(schema()) }
 
 // Read returns the newest published state.
 func (s *Store) Read() *Snapshot { return s.current.Load() }
@@ -66,14 +64,17 @@ func (s *Store) Watch(tables ...Table) <-chan struct{} {
 
 // Publish makes what was committed since the last call visible.
 func (s *Store) Publish() {
+	s.writer.Lock()
+	defer s.writer.Unlock()
 	s.publish(s.pending)
 	s.pending = 0
 }
 
 func (s *Store) publish(touched Table) {
-	publication := s.current.Load().publication + 1
-	s.names.publish(publication)
-	s.current.Store(&Snapshot{txn: s.db.Txn(false), publication: publication})
+	next := s.head.clone()
+	next.publication = s.current.Load().publication + 1
+	s.names.publish(next.publication)
+	s.current.Store(&next)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for mask, ch := range s.watchers {
@@ -86,8 +87,8 @@ func (s *Store) publish(touched Table) {
 
 // Begin starts a transaction. There is at most one at a time; it ends with Commit or Abort.
 func (s *Store) Begin() *Tx {
-	txn := s.db.Txn(true)
-	return &Tx{Snapshot: Snapshot{txn: txn}, store: s}
+	s.writer.Lock()
+	return &Tx{Snapshot: s.head, store: s}
 }
 
 // Tx is a write transaction that sees its own writes. Write errors are returned by Commit.
@@ -101,21 +102,37 @@ type Tx struct {
 	err   error
 	// removed are the deleted objects.
 	removed []Removal
+	ended   bool
 }
 
 // Abort forgets the transaction.
-func (tx *Tx) Abort() { tx.txn.Abort() }
+func (tx *Tx) Abort() {
+	if tx.ended {
+		return
+	}
+	for _, u := range slices.Backward(tx.store.undo) {
+		tx.trees[u.tree].set(u.entry)
+	}
+	tx.end()
+}
+
+func (tx *Tx) end() {
+	clear(tx.store.undo)
+	tx.ended, tx.store.undo = true, tx.store.undo[:0]
+	tx.store.writer.Unlock()
+}
 
 // Commit ends the transaction. An error means a defect, and that nothing was changed.
 func (tx *Tx) Commit() error {
 	if tx.err != nil {
-		tx.txn.Abort()
+		tx.Abort()
 		return tx.err
 	}
 	if len(tx.removed) > 0 {
 		tx.store.removals.add(tx.removed, tx.Version().GetIndex())
 	}
-	tx.txn.Commit()
+	defer tx.end()
+	tx.store.head.meta = tx.meta
 	tx.store.pending |= tx.touched
 	if tx.named {
 		tx.store.names.add(tx.rows)
@@ -123,39 +140,16 @@ func (tx *Tx) Commit() error {
 	return nil
 }
 
-func (tx *Tx) insert(t Table, row any) {
+func (tx *Tx) insert(t Table, row any) { tx.write(t, tx.touch(t, row), row) }
+
+func (tx *Tx) remove(t Table, row any) { tx.write(t, tx.touch(t, row), nil) }
+
+// touch records that a row is about to change, and returns its primary key.
+func (tx *Tx) touch(t Table, row any) string {
 	tx.touched |= t
 	tx.note(t, row)
-	if err := tx.txn.Insert(memTables[t], row); err != nil {
-		tx.err = errors.Join(tx.err, fmt.Errorf("cannot write a row of %s: %w", memTables[t], err))
-	}
-}
-
-func (tx *Tx) remove(t Table, row any) {
-	tx.touched |= t
-	tx.note(t, row)
-	if err := tx.txn.Delete(memTables[t], row); err != nil && !errors.Is(err, memdb.ErrNotFound) {
-		tx.err = errors.Join(tx.err, fmt.Errorf("cannot delete a row of %s: %w", memTables[t], err))
-	}
-}
-
-func (tx *Tx) meta() meta {
-	m := tx.readMeta()
-	if m == nil {
-		return meta{}
-	}
-	return *m
-}
-
-func (tx *Tx) putMeta(m meta) {
-	if err := tx.txn.Insert(metaTable, &m); err != nil {
-		tx.err = errors.Join(tx.err, fmt.Errorf("cannot write the counts: %w", err))
-	}
+	return string(tx.indexes[t][0].keyOf(row))
 }
 
 // SetVersion says which log position the state is at.
-func (tx *Tx) SetVersion(v *provisionrv1.Version) {
-	m := tx.meta()
-	m.version = v
-	tx.putMeta(m)
-}
+func (tx *Tx) SetVersion(v *provisionrv1.Version) { tx.meta.version = v }

@@ -178,10 +178,9 @@ func TestHistoryIsBounded(t *testing.T) {
 		for i := range MaxEvents + 5 {
 			tx.AddEvent(&provisionrv1.Event{Reason: fmt.Sprint(i)}, at(uint64(i/2)))
 		}
-		m := tx.meta()
+		m := &tx.meta
 		if testing.Short() {
 			m.applied = MaxApplied - 100 // as if the table were nearly full
-			tx.putMeta(m)
 		}
 		for i := range MaxApplied - m.applied + 5 {
 			tx.RememberRequest(&raftlogv1.AppliedRequest{Id: fmt.Sprint("r", i), Version: at(uint64(i))})

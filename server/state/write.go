@@ -31,7 +31,7 @@ func (tx *Tx) Put(row any) {
 		row = packed
 	}
 	if t == TableMachines && tx.Machine(row.(*provisionrv1.Machine).GetMetadata().GetName()) == nil {
-		tx.countMachines(1)
+		tx.meta.machines++
 	}
 	tx.insert(t, row)
 }
@@ -44,7 +44,7 @@ func (tx *Tx) Delete(row any) {
 		return
 	}
 	if t == TableMachines {
-		tx.countMachines(-1)
+		tx.meta.machines--
 	}
 	if object, ok := row.(named); ok {
 		tx.removed = append(tx.removed, Removal{Table: t, Name: object.GetMetadata().GetName(), Pool: PoolOf(row)})
@@ -53,12 +53,6 @@ func (tx *Tx) Delete(row any) {
 		row = &ZoneRow{Zone: z}
 	}
 	tx.remove(t, row)
-}
-
-func (tx *Tx) countMachines(by int) {
-	m := tx.meta()
-	m.machines += by
-	tx.putMeta(m)
 }
 
 func tableOf(row any) (Table, bool) {
@@ -122,7 +116,7 @@ func (tx *Tx) PutSealedKey(k *raftlogv1.SealedKey) { tx.insert(TableCluster, &si
 // AddEvent appends an event, whose version is set so that it is unique and ordered: Sub counts the events of one log
 // index. The oldest event above MaxEvents is dropped.
 func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
-	m := tx.meta()
+	m := &tx.meta
 	if m.eventIndex != at.GetIndex() {
 		m.eventIndex, m.eventSub = at.GetIndex(), 0
 	}
@@ -135,12 +129,11 @@ func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
 			m.events--
 		}
 	}
-	tx.putMeta(m)
 }
 
 // RememberRequest keeps the result of a request. The oldest above MaxApplied is dropped.
 func (tx *Tx) RememberRequest(a *raftlogv1.AppliedRequest) {
-	m := tx.meta()
+	m := &tx.meta
 	tx.insert(tableApplied, a)
 	if m.applied++; m.applied > MaxApplied {
 		if oldest := first[*raftlogv1.AppliedRequest](&tx.Snapshot, tableApplied, "version", nil); oldest != nil {
@@ -148,7 +141,6 @@ func (tx *Tx) RememberRequest(a *raftlogv1.AppliedRequest) {
 			m.applied--
 		}
 	}
-	tx.putMeta(m)
 }
 
 // ClaimName registers a name. It returns the conflicting owner, or nil if the name was free or already belonged to this owner. A static

@@ -1,0 +1,85 @@
+package consensus
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// maxHold bounds how long replication to an unreachable follower is suspended at a time.
+const maxHold = time.Minute
+
+// progress has the numbers of the newest requests that a follower has accepted.
+type progress struct {
+	// any includes heartbeats, which a follower accepts whatever the state of its log and disk.
+	any uint64
+	// replication counts only requests that brought the follower up to the commit index.
+	replication uint64
+}
+
+// AppendEntries implements raft.Transport.
+func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	number, heartbeat := r.sent.Add(1), req.PrevLogEntry == 0 && len(req.Entries) == 0
+	err := r.NetworkTransport.AppendEntries(id, to, req, resp)
+	switch {
+	case err != nil && !heartbeat:
+		// Each failure doubles Raft's pause, up to 10 s, which a follower that is back would have to sit out. So an outage counts as
+		// one failure, which is reported when a heartbeat gets through again.
+		ctx, cancel := context.WithTimeout(context.Background(), maxHold)
+		defer cancel()
+		poll(ctx, 2*commitTimeout, func() bool { return r.progressOf(id).any > number || !r.leads(req.Term) })
+	case err == nil && resp.Success:
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		p := r.accepted[id]
+		if p.any = max(p.any, number); !heartbeat && req.PrevLogEntry+uint64(len(req.Entries)) >= req.LeaderCommitIndex {
+			p.replication = number
+		}
+		r.accepted[id] = p
+	}
+	return err
+}
+
+func (r *relay) progressOf(id raft.ServerID) progress {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.accepted[id]
+}
+
+// confirmedAfter reports whether a majority of the voters, counting the leader, has accepted a request with a higher number.
+func (r *relay) confirmedAfter(number uint64, leader string, voters []raft.Server) bool {
+	confirmed := 0
+	for _, s := range voters {
+		if string(s.ID) == leader || r.progressOf(s.ID).any > number {
+			confirmed++
+		}
+	}
+	return confirmed > len(voters)/2
+}
+
+// firstToReplicate waits until one of the followers accepts a new request that brings it up to the commit index.
+func (r *relay) firstToReplicate(ctx context.Context, followers []raft.Server) (first raft.Server, found bool) {
+	before := r.sent.Load()
+	found = poll(ctx, commitTimeout/2, func() bool {
+		for _, first = range followers {
+			if r.progressOf(first.ID).replication > before {
+				return true
+			}
+		}
+		return false
+	})
+	return first, found
+}
+
+// poll reports whether a condition came true before ctx ended.
+func poll(ctx context.Context, interval time.Duration, condition func() bool) bool {
+	for tick := time.Tick(interval); !condition(); {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-tick:
+		}
+	}
+	return true
+}

@@ -1,0 +1,148 @@
+package consensus
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// journalImages returns the contents of a reused journal with no record, and after each of three records of one block.
+func journalImages(t testing.TB) (images [][]byte) {
+	path := filepath.Join(t.TempDir(), journalFile)
+	j, err := createJournal(path)
+	must(t, err)
+	defer j.file.Close()
+	must(t, j.append(make([]byte, 5*blockSize)))
+	must(t, j.reset())
+	for i := range byte(4) {
+		image, err := os.ReadFile(path)
+		must(t, err)
+		images = append(images, image)
+		must(t, j.append(bytes.Repeat([]byte{i}, 3000)))
+	}
+	return images
+}
+
+func TestTornRecordIsDropped(t *testing.T) {
+	images := journalImages(t)
+	// Any subset of the second record's eight sectors may have reached the disk.
+	for written := range 256 {
+		torn := slices.Clone(images[1])
+		for i := range 8 {
+			if at := 2*blockSize + i*sectorSize; written>>i&1 == 1 {
+				copy(torn[at:at+sectorSize], images[2][at:])
+			}
+		}
+		if records, err := parseJournal(torn); err != nil || len(records) != 1+written/255 {
+			t.Fatalf("with sectors %08b there are %d records, %v", written, len(records), err)
+		}
+	}
+}
+
+func TestDamagedJournalIsRefused(t *testing.T) {
+	images := journalImages(t)
+	for name, damage := range map[string]func([]byte){
+		"a flipped bit in the last record": func(b []byte) { b[3*blockSize+100] ^= 1 },
+		"a flipped bit in the generation":  func(b []byte) { b[4] ^= 1 },
+		"a zeroed last record":             func(b []byte) { clear(b[3*blockSize : 4*blockSize]) },
+		"a lost write":                     func(b []byte) { copy(b, images[1][:3*blockSize]) },
+	} {
+		image := slices.Clone(images[3])
+		damage(image)
+		if records, err := parseJournal(image); err == nil {
+			t.Errorf("%s went unnoticed and left %d records", name, len(records))
+		}
+	}
+}
+
+// FuzzParseJournal gives one block any header and a correct checksum.
+func FuzzParseJournal(f *testing.F) {
+	image := journalImages(f)[3]
+	f.Add(uint8(4), uint32(2), uint32(4*blockSize), uint32(1<<31))
+	f.Fuzz(func(t *testing.T, block uint8, generation, offset, length uint32) {
+		data := slices.Clone(image)
+		fillSectors(data[int(block)*blockSize:][:blockSize], recordID{generation, int(offset), int(length)}, nil)
+		if records, err := parseJournal(data); err == nil && block > 3 && len(records) < 3 {
+			t.Errorf("only %d records are left", len(records))
+		}
+	})
+}
+
+func TestLogSurvivesACrashAfterEachStep(t *testing.T) {
+	dir := t.TempDir()
+	l, err := openLogStore(dir)
+	must(t, err)
+	defer l.Close()
+	l.snapshotLevel.Store(journalLevel)
+	model := map[uint64]*raft.Log{}
+	for term, step := range []struct {
+		name        string
+		first, last uint64
+		size        int // 0 deletes
+	}{
+		{"append", 1, 3, 10}, {"append more", 4, 6, 9000}, {"truncate", 5, 6, 0}, {"replace", 5, 5, 10}, {"overflow", 6, 6, journalSize},
+		{"append after overflow", 7, 7, 10}, {"leave a gap", 10, 11, 10}, {"compact all", 1, 11, 0}, {"append to nothing", 12, 12, 10},
+	} {
+		var entries []*raft.Log
+		for i := step.first; i <= step.last; i++ {
+			if delete(model, i); step.size > 0 {
+				model[i] = &raft.Log{Index: i, Term: uint64(term), Data: bytes.Repeat([]byte{byte(i)}, step.size)}
+				entries = append(entries, model[i])
+			}
+		}
+		if step.size > 0 {
+			must(t, l.StoreLogs(entries))
+		} else {
+			must(t, l.DeleteRange(step.first, step.last))
+		}
+		crashed := t.TempDir()
+		must(t, os.CopyFS(crashed, os.DirFS(dir)))
+		recovered, err := openLogStore(crashed)
+		must(t, err)
+		checkLog(t, step.name, l, model)
+		checkLog(t, step.name+" and a crash", recovered, model)
+		must(t, recovered.Close())
+	}
+}
+
+func checkLog(t *testing.T, after string, l *logStore, want map[uint64]*raft.Log) {
+	t.Helper()
+	first, err := l.FirstIndex()
+	must(t, err)
+	last, err := l.LastIndex()
+	must(t, err)
+	if len(want) > 0 && (want[first] == nil || want[last] == nil) {
+		t.Fatalf("after %s the log spans %d to %d", after, first, last)
+	}
+	for i := range uint64(20) {
+		var got raft.Log
+		found := l.GetLog(i, &got) == nil && first <= i && i <= last
+		if found != (want[i] != nil) || found && (got.Term != want[i].Term || !bytes.Equal(got.Data, want[i].Data)) {
+			t.Fatalf("after %s entry %d is wrong: found %t, term %d", after, i, found, got.Term)
+		}
+	}
+}
+
+func TestJournalIsUnusedWhileAnOlderReleaseCouldStart(t *testing.T) {
+	l, err := openLogStore(t.TempDir())
+	must(t, err)
+	defer l.Close()
+	for i, level := range []uint32{0, journalLevel, journalLevel - 1} {
+		l.snapshotLevel.Store(level)
+		must(t, l.StoreLogs([]*raft.Log{{Index: uint64(i + 1)}}))
+		if last, _ := l.bolt.LastIndex(); (last == uint64(i+1)) != (level < journalLevel) {
+			t.Errorf("at level %d bolt ends at entry %d of %d", level, last, i+1)
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package consensus
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+)
+
+const (
+	// journalLevel is the feature level of the first release that reads the journal.
+	journalLevel = 5
+	// journalAfter is the log index at which a member takes its first snapshot, in order to start using the journal.
+	journalAfter = 1024
+)
+
+// logStore is the Raft log: a bolt file, and a journal for the newest entries. These move to bolt when the journal is full, before
+// anything is deleted, and when the store is closed or opened. See docs/adr/0001-raft-log-store.md.
+type logStore struct {
+	bolt        *raftboltdb.BoltStore
+	journalPath string
+	encoding    codec.MsgpackHandle
+	// snapshotLevel is the feature level of the newest snapshot. The journal is used only from journalLevel on: such a snapshot
+	// keeps an older release, which would overlook the journal's entries, from starting.
+	snapshotLevel atomic.Uint32
+	// recent are the consecutive entries that only the journal has.
+	recent atomic.Pointer[[]*raft.Log]
+
+	// mu serialises writes.
+	mu sync.Mutex
+	// journal is nil until it is needed.
+	journal *journal
+}
+
+func openLogStore(dir string) (*logStore, error) {
+	bolt, err := openBolt("open the Raft log", filepath.Join(dir, logFile))
+	if err != nil {
+		return nil, err
+	}
+	l := &logStore{bolt: bolt, journalPath: filepath.Join(dir, journalFile)}
+	l.recent.Store(new([]*raft.Log))
+	if err := guarded("recover the Raft log", l.journalPath, l.recover); err != nil {
+		return nil, errors.Join(err, bolt.Close())
+	}
+	return l, nil
+}
+
+// recover moves the entries of a journal that a crash left behind to bolt. Repeating that is harmless.
+func (l *logStore) recover() error {
+	data, err := os.ReadFile(l.journalPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	records, err := parseJournal(data)
+	if err != nil {
+		return err
+	}
+	var all []*raft.Log
+	for _, record := range records {
+		var entries []*raft.Log
+		if err := codec.NewDecoderBytes(record, &l.encoding).Decode(&entries); err != nil {
+			return err
+		}
+		all = append(all, entries...)
+	}
+	if err := l.bolt.StoreLogs(all); err != nil {
+		return err
+	}
+	return l.removeJournal()
+}
+
+func (l *logStore) removeJournal() error {
+	return errors.Join(os.Remove(l.journalPath), syncDir(filepath.Dir(l.journalPath)))
+}
+
+func (l *logStore) usesJournal() bool { return l.snapshotLevel.Load() >= journalLevel }
+
+// StoreLogs appends consecutive entries durably.
+func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	recent := *l.recent.Load()
+	if gap := len(recent) > 0 && entries[0].Index != recent[len(recent)-1].Index+1; gap || !l.usesJournal() {
+		return l.storeInBolt(entries)
+	}
+	if l.journal == nil {
+		if l.journal, err = createJournal(l.journalPath); err != nil {
+			return err
+		}
+	}
+	var record []byte
+	if err := codec.NewEncoderBytes(&record, &l.encoding).Encode(entries); err != nil {
+		return err
+	}
+	if !l.journal.fits(record) {
+		return l.storeInBolt(entries)
+	}
+	if err := l.journal.append(record); err != nil {
+		return err
+	}
+	l.recent.Store(new(append(recent, entries...)))
+	return nil
+}
+
+// storeInBolt empties the journal first: it may hold a failed append, which recovery would write over these entries.
+func (l *logStore) storeInBolt(entries []*raft.Log) error {
+	if err := l.checkpoint(); err != nil {
+		return err
+	}
+	return l.bolt.StoreLogs(entries)
+}
+
+// checkpoint moves the journal's entries to bolt.
+func (l *logStore) checkpoint() error {
+	if l.journal == nil {
+		return nil
+	}
+	if recent := *l.recent.Load(); len(recent) > 0 {
+		if err := l.bolt.StoreLogs(recent); err != nil {
+			return err
+		}
+		l.recent.Store(new([]*raft.Log))
+	}
+	return l.journal.reset()
+}
+
+// DeleteRange implements raft.LogStore.
+func (l *logStore) DeleteRange(first, last uint64) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkpoint(); err != nil {
+		return err
+	}
+	return l.bolt.DeleteRange(first, last)
+}
+
+// GetLog implements raft.LogStore.
+func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
+	if recent := *l.recent.Load(); len(recent) > 0 && recent[0].Index <= index && index <= recent[len(recent)-1].Index {
+		*entry = *recent[index-recent[0].Index]
+		return nil
+	}
+	return l.bolt.GetLog(index, entry)
+}
+
+// FirstIndex implements raft.LogStore.
+func (l *logStore) FirstIndex() (uint64, error) {
+	recent := *l.recent.Load()
+	index, err := l.bolt.FirstIndex()
+	if index == 0 && len(recent) > 0 {
+		index = recent[0].Index
+	}
+	return index, err
+}
+
+// LastIndex implements raft.LogStore.
+func (l *logStore) LastIndex() (uint64, error) {
+	if recent := *l.recent.Load(); len(recent) > 0 {
+		return recent[len(recent)-1].Index, nil
+	}
+	return l.bolt.LastIndex()
+}
+
+// Close leaves all entries in bolt. If that fails, the journal stays for the next start.
+func (l *logStore) Close() (err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.journal != nil {
+		if err = errors.Join(l.checkpoint(), l.journal.file.Close()); err == nil {
+			err = l.removeJournal()
+		}
+	}
+	return errors.Join(err, l.bolt.Close())
+}
+
+// snapshotForJournal takes the snapshot that lets the log use its journal, long before Raft would. It returns when that is done or
+// the node closes.
+func (n *Node) snapshotForJournal() {
+	for pause := time.Second; !n.storage.logs.usesJournal(); {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		if s := n.config.Store.Read(); s.FeatureLevel() >= journalLevel && s.Version().GetIndex() >= journalAfter {
+			_ = n.await(n.ctx, n.raft.Load().Snapshot()) // Raft logs a failure.
+			pause = n.config.SnapshotInterval
+		}
+	}
+}

@@ -1,0 +1,180 @@
+package state
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/google/btree"
+)
+
+// degree of the B-trees. Nodes are small because the first write to a node after each publication copies it.
+const degree = 8
+
+// entry is a row under its key in one index.
+type entry struct {
+	key string
+	row any
+}
+
+// tree holds one index as a copy-on-write B-tree.
+type tree struct {
+	*btree.BTreeG[entry]
+	// private means that no snapshot or iterator refers to the tree, so it may be changed in place.
+	private bool
+}
+
+// set stores an entry, or deletes its key if it has no row. It returns the previous row or nil.
+func (t *tree) set(e entry) any {
+	if !t.private {
+		// Clone writes to its receiver, which a fork may be cloning at the same time.
+		shared := *t.BTreeG
+		t.BTreeG, t.private = shared.Clone(), true
+	}
+	if e.row == nil {
+		e, _ = t.Delete(e)
+	} else {
+		e, _ = t.ReplaceOrInsert(e)
+	}
+	return e.row
+}
+
+// tableIndex is one index of a table.
+type tableIndex struct {
+	indexer
+	name string
+	// tree is the position in Snapshot.trees.
+	tree int
+}
+
+// emptySnapshot returns a state with an empty tree for each index of the schema.
+func emptySnapshot() Snapshot {
+	s := Snapshot{indexes: map[Table][]tableIndex{}}
+	empty := btree.NewG(degree, func(a, b entry) bool { return a.key < b.key })
+	add := func(t Table, name string, by indexer) {
+		s.indexes[t] = append(s.indexes[t], tableIndex{by, name, len(s.trees)})
+		s.trees = append(s.trees, tree{BTreeG: empty})
+	}
+	for _, t := range schema() {
+		add(t.table, idIndex, t.id)
+		for _, name := range slices.Sorted(maps.Keys(t.others)) {
+			add(t.table, name, t.others[name])
+		}
+	}
+	return s
+}
+
+// clone returns a copy that shares all nodes with s. Later writes to either do not affect the other.
+func (s *Snapshot) clone() Snapshot {
+	for i := range s.trees {
+		s.trees[i].share()
+	}
+	c := *s
+	c.trees = slices.Clone(s.trees)
+	return c
+}
+
+// share returns the current contents, which later writes leave alone. It does not write to the tree of a published snapshot.
+func (t *tree) share() *btree.BTreeG[entry] {
+	if t.private {
+		t.private = false
+	}
+	return t.BTreeG
+}
+
+func (s *Snapshot) tree(t Table, index string) *tree {
+	for _, i := range s.indexes[t] {
+		if i.name == index {
+			return &s.trees[i.tree]
+		}
+	}
+	panic("state: table " + memTables[t] + " has no index " + index)
+}
+
+// get returns the row with a primary key, or nil.
+func get[T any](s *Snapshot, t Table, k []byte) T {
+	e, _ := s.tree(t, idIndex).Get(entry{key: string(k)})
+	row, _ := e.row.(T)
+	return row
+}
+
+// first returns the first row of an index whose key begins with the prefix, or nil.
+func first[T any](s *Snapshot, t Table, index string, prefix []byte) (row T) {
+	s.tree(t, index).AscendGreaterOrEqual(entry{key: string(prefix)}, takeOne(&row, string(prefix)))
+	return row
+}
+
+// last returns the last row of an index whose key begins with a prefix made by [key], or nil.
+func last[T any](s *Snapshot, t Table, index string, prefix []byte) (row T) {
+	end := string(prefix[:len(prefix)-1]) + "\x01"
+	s.tree(t, index).DescendLessOrEqual(entry{key: end}, takeOne(&row, string(prefix)))
+	return row
+}
+
+func takeOne[T any](row *T, prefix string) func(entry) bool {
+	return func(e entry) bool {
+		if strings.HasPrefix(e.key, prefix) {
+			*row = e.row.(T)
+		}
+		return false
+	}
+}
+
+// scan yields the rows of an index whose keys begin with the prefix, in the order of their keys.
+func scan[T any](s *Snapshot, t Table, index string, prefix []byte) iter.Seq[T] {
+	return ascend[T](s.tree(t, index), string(prefix), string(prefix))
+}
+
+// from yields the rows of an index from a key on.
+func from[T any](s *Snapshot, t Table, index string, k []byte) iter.Seq[T] {
+	return ascend[T](s.tree(t, index), string(k), "")
+}
+
+// ascend yields the rows as they were when the loop began, so a transaction may write while it iterates.
+func ascend[T any](t *tree, start, prefix string) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		t.share().AscendGreaterOrEqual(entry{key: start}, func(e entry) bool {
+			return strings.HasPrefix(e.key, prefix) && yield(e.row.(T))
+		})
+	}
+}
+
+// undo is the entry that reverses one write to a tree.
+type undo struct {
+	tree int
+	entry
+}
+
+// write replaces the row with a primary key in all indexes of a table. A nil row deletes it.
+func (tx *Tx) write(t Table, id string, row any) {
+	indexes := tx.indexes[t]
+	before := tx.set(indexes[0].tree, id, row)
+	for _, i := range indexes[1:] {
+		was, is := i.secondaryKey(before, id), i.secondaryKey(row, id)
+		if was != "" && was != is {
+			tx.set(i.tree, was, nil)
+		}
+		if is != "" {
+			tx.set(i.tree, is, row)
+		}
+	}
+}
+
+// secondaryKey ends with the primary key, which makes it unique. It is "" for a row that the index leaves out.
+func (i tableIndex) secondaryKey(row any, id string) string {
+	if row == nil {
+		return ""
+	}
+	k := i.keyOf(row)
+	if k == nil {
+		return ""
+	}
+	return string(k) + id
+}
+
+func (tx *Tx) set(tree int, key string, row any) (before any) {
+	before = tx.trees[tree].set(entry{key, row})
+	tx.store.undo = append(tx.store.undo, undo{tree, entry{key, before}})
+	return before
+}
