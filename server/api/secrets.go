@@ -14,7 +14,7 @@ type secretService struct {
 }
 
 // secretTries bounds how often a value is resealed because another value, or another data key, was committed meanwhile.
-const secretTries = 3
+const secretTries = 4
 
 func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListSecretsRequest) (*provisionrv1.ListSecretsResponse, error) {
 	snapshot, err := s.read(ctx, req.Consistency)
@@ -36,7 +36,12 @@ func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListS
 func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecretRequest) (*provisionrv1.WriteResponse, error) {
 	uid := newID()
 	for try := 1; ; try++ {
-		snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+		// The command is refused if the local state was outdated, so a try that can be repeated saves the round trip to the leader.
+		consistency := provisionrv1.Consistency_CONSISTENCY_LEADER
+		if try == 1 && req.RequestId == "" {
+			consistency = provisionrv1.Consistency_CONSISTENCY_STALE
+		}
+		snapshot, err := s.read(ctx, consistency)
 		if err != nil {
 			return nil, err
 		}
@@ -44,6 +49,9 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 			Metadata: &provisionrv1.Metadata{Name: req.Name}, Revision: snapshot.LastSecret(req.Name).GetRevision() + 1,
 		}
 		if secret.Ciphertext, secret.KeyVersion, err = s.Authority.SealSecret(req.Name, secret.Revision, req.Value); err != nil {
+			if consistency == provisionrv1.Consistency_CONSISTENCY_STALE {
+				continue // This server's copy of the data key may not have arrived yet.
+			}
 			return nil, err
 		}
 		resp, err := s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{
