@@ -121,8 +121,8 @@ test-machine-long: build ## Run the tests that boot real machines at full depth 
 	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
 
 .PHONY: test-faults
-test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 45) from SEED (root)
-	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-45} -seed $${SEED:-1}
+test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED (root)
+	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -seed $${SEED:-1}
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)

@@ -103,6 +103,13 @@ func (t *throughput) p99() float64  { return quantile(t.p99s, 0.5) }
 // BenchmarkWrites alternates between the systems, so that other load on the host affects both alike.
 func BenchmarkWrites(b *testing.B) {
 	c, e := newCluster(b, currentRelease, newNodes(b, 3)), newEtcd(b)
+	// A cluster starts using its journal after about a thousand log entries.
+	for _, s := range []system{c, e} {
+		conn := s.leader().conn
+		for i := range 1500 {
+			check(b, s.put(b.Context(), conn, fmt.Sprint("key-", i%1000)))
+		}
+	}
 	before := c.elections()
 	for _, load := range []struct {
 		writers int

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	faultCount = flag.Int("faults", 45, "least number of faults to inject")
+	faultCount = flag.Int("faults", 54, "least number of faults to inject")
 	faultSeed  = flag.Uint64("seed", 1, "seed of the order, victims and durations of faults")
 )
 
@@ -53,9 +53,12 @@ var allFaults = append(basicFaults,
 		c.drop("ip saddr " + victim.address + " tcp dport 7445")
 	})},
 	fault{"packet loss", partition(func(victim, _, _ *node) { victim.drop("ip id & 3 == 0") })},
+	fault{"clock an hour ahead", clockJump(time.Hour)},
+	fault{"clock an hour behind", clockJump(-time.Hour)},
+	fault{"clock a year ahead", clockJump(366 * 24 * time.Hour)},
 	fault{"full disk", fillDisk},
 	fault{"stalled disk", stallDisk},
-	fault{"flipped bits in the log", corruption("raft/log.db")},
+	fault{"flipped bits in the log", corruption("raft/log.*")},
 	fault{"flipped bits in snapshots", corruption("raft/snapshots/*/state.bin")},
 )
 
@@ -85,13 +88,14 @@ func TestFaults(t *testing.T) {
 					if random.IntN(3) == 0 {
 						victim, role = after(nodes, victim), "follower"
 					}
-					duration = time.Duration(100+random.Int64N(longestFault.Milliseconds()-100)) * time.Millisecond
+					duration = longestFault >> random.IntN(6)
 				}
-				t.Logf("%s: %s, %s %s, for %s", time.Now().Format(time.TimeOnly), f.name, role, victim.name, duration)
+				t.Logf("%s: %s, %s %s, for %s", time.Now().Format(time.StampMilli), f.name, role, victim.name, duration)
 				f.inject(c, victim, func() { <-time.After(duration) })
 			}
 			c.leader()
 		})
+		t.Logf("%d faults and %d writes are verified", injected+len(kinds), writes)
 	}
 	if !testing.Short() {
 		t.Logf("seed %d: %d acknowledged writes, each applied exactly once", *faultSeed, writes)
