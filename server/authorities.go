@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"strings"
 	"time"
@@ -12,6 +13,9 @@ import (
 
 // authorityRetry is the pause after authorities could not be changed, as while a server is away.
 const authorityRetry = 10 * time.Second
+
+// followerLag is how long a healthy follower may take to apply what the leader has.
+const followerLag = time.Second
 
 // keepAuthorities retires authorities whose time has come, and has others follow those that near their end, while this member leads.
 func (s *Server) keepAuthorities(ctx context.Context) error {
@@ -52,16 +56,33 @@ func (s *Server) changeAuthorities(ctx context.Context) (wait time.Duration, err
 	return max(time.Until(next), time.Second), nil
 }
 
-// away are the members that do not answer.
+// away are the members that do not answer, or that may not have learned of the newest authority.
 func (s *Server) away(ctx context.Context) (names []string) {
+	index := s.store.Read().Version().GetIndex()
+	select {
+	case <-ctx.Done():
+	case <-time.After(followerLag):
+	}
 	members, err := s.node.Members(ctx)
 	if err != nil {
 		return []string{"every server"}
 	}
 	for _, m := range members {
-		if m.GetHealth() != consensus.Alive {
+		if m.GetHealth() != consensus.Alive || m.GetAppliedIndex() < index {
 			names = append(names, nameOf(m))
 		}
 	}
 	return names
+}
+
+// authoritiesOutdated reports whether this member knew a newer authority before it started than its state does so far. That state
+// comes from a snapshot, and trusting its authorities would keep out the servers that have the rest.
+func (s *Server) authoritiesOutdated() bool {
+	newest := func(roots []*x509.Certificate) (begins int64) {
+		for _, root := range roots {
+			begins = max(begins, root.NotBefore.Unix())
+		}
+		return begins
+	}
+	return !s.current.Load() && newest(s.ca.Roots()) < newest(s.id.store.Roots())
 }

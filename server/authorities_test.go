@@ -1,16 +1,23 @@
 package server
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 )
 
 // TestRotationLocksNobodyOut: an authority whose time has come is trusted until the server is back that was off when another followed.
-// Then all change over, and still know each other.
+// Then all change over, and still know each other, even after a start from an older snapshot.
 func TestRotationLocksNobodyOut(t *testing.T) {
 	c := newTrio(t)
 	a, b, away := c.join("a"), c.join("b"), c.join("c")
+	// A restore leaves a snapshot with only the first authority on every disk.
+	var snapshot bytes.Buffer
+	if err := errors.Join(a.node.SaveSnapshot(&snapshot), a.node.RestoreSnapshot(t.Context(), &snapshot)); err != nil {
+		t.Fatal(err)
+	}
 	away.stop()
 	commands, err := a.ca.Rotate(time.Now())
 	if err != nil {

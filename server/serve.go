@@ -52,7 +52,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	}
 	group.Go(func() error { return s.serveGateways(ctx, gateways) })
 	renewer, err := ca.NewRenewer(ca.RenewConfig{
-		CA: s.ca, Store: s.id.store, Member: s.config.Name, Hosts: s.certificateHosts,
+		CA: s.ca, Store: s.id.store, Member: s.config.Name, Hosts: s.certificateHosts, Outdated: s.authoritiesOutdated,
 		Changed: func() <-chan struct{} { return s.store.Watch(state.TableAuthorities) },
 		Logger:  s.config.Logger.With("part", "ca"),
 	})

@@ -263,9 +263,9 @@ func (s *Server) certificateHosts() []string {
 	return slices.Compact(hosts)
 }
 
-// roots are whom this member trusts: the cluster's authorities or, before the state is there, those it joined under.
+// roots are whom this member trusts: the cluster's authorities or, before the state is there, those it last knew.
 func (s *Server) roots() []*x509.Certificate {
-	if roots := s.ca.Roots(); len(roots) > 0 {
+	if roots := s.ca.Roots(); len(roots) > 0 && !s.authoritiesOutdated() {
 		return roots
 	}
 	return s.id.store.Roots()

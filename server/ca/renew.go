@@ -15,7 +15,7 @@ import (
 // renewRetry is the pause after a renewal that failed; there are two weeks to try again.
 const renewRetry = time.Minute
 
-// RenewConfig of a Renewer. All fields are required.
+// RenewConfig of a Renewer. All fields but Outdated are required.
 type RenewConfig struct {
 	CA *CA
 	// Store has this member's key and certificate.
@@ -26,7 +26,9 @@ type RenewConfig struct {
 	Hosts func() []string
 	// Changed returns a channel that is closed when authorities change; it is asked before they are read.
 	Changed func() <-chan struct{}
-	Logger  *slog.Logger
+	// Outdated reports whether the state's authorities are older than those in Store. Nothing is renewed meanwhile.
+	Outdated func() bool
+	Logger   *slog.Logger
 }
 
 // Renewer keeps one member's certificate and roots on disk fresh: it renews at half of the certificate's life, when another
@@ -80,6 +82,9 @@ func (r *Renewer) Renew(ctx context.Context) time.Duration {
 
 // once is Renew without the logging.
 func (r *Renewer) once() (time.Duration, error) {
+	if r.config.Outdated != nil && r.config.Outdated() {
+		return 0, errs.New(errs.Unavailable, "the state has not caught up")
+	}
 	a := r.config.CA
 	now := a.config.Now()
 	_, signer, err := a.active(a.config.State(), pki.Server)
