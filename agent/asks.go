@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/facts"
 	"github.com/provisionr/provisionr/agent/programs"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
@@ -42,6 +43,8 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	switch kind := ask.Kind.(type) {
 	case *agentv1.Ask_Probe:
 		answer.Kind = &agentv1.Answer_Reached{Reached: &agentv1.ReachList{Reached: a.probe(ctx, kind.Probe)}}
+	case *agentv1.Ask_Measure:
+		answer.Kind = &agentv1.Answer_Measurement{Measurement: facts.Measure(a.config.Host)}
 	case *agentv1.Ask_Preview:
 		var result *agentv1.PreviewResult
 		if result, err = a.preview(ctx, kind.Preview); err == nil {

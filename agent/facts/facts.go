@@ -31,7 +31,7 @@ func Collect(h *host.Host) *agentv1.Facts {
 	if unix.Uname(&name) == nil {
 		f.Kernel = unix.ByteSliceToString(name.Release[:])
 	}
-	f.MemoryMib = memory(read(h, "/proc/meminfo"))
+	f.MemoryMib = uint32(meminfoBytes(read(h, "/proc/meminfo"), "MemTotal") >> 20)
 	f.SshHostKeys = hostKeys(h)
 	if key, err := vpn.PublicKey(h); err == nil {
 		f.VpnPublicKey = key
@@ -62,12 +62,12 @@ func prettyName(h *host.Host) string {
 	return ""
 }
 
-// memory is MemTotal of proc_meminfo(5) in MiB.
-func memory(content string) uint32 {
+// meminfoBytes returns a field of proc_meminfo(5).
+func meminfoBytes(content, name string) uint64 {
 	for line := range strings.Lines(content) {
-		if fields := strings.Fields(line); len(fields) >= 2 && fields[0] == "MemTotal:" {
+		if fields := strings.Fields(line); len(fields) >= 2 && fields[0] == name+":" {
 			kib, _ := strconv.ParseUint(fields[1], 10, 42)
-			return uint32(kib >> 10)
+			return kib << 10
 		}
 	}
 	return 0

@@ -1,0 +1,51 @@
+package facts
+
+import (
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/agent/host"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// maxFilesystems bounds the file systems in a measurement.
+const maxFilesystems = 32
+
+// Measure returns the machine's clock and resource usage. What cannot be read is left empty.
+func Measure(h *host.Host) *agentv1.Measurement {
+	meminfo := read(h, "/proc/meminfo")
+	m := &agentv1.Measurement{MemoryBytes: meminfoBytes(meminfo, "MemTotal"), MemoryAvailableBytes: meminfoBytes(meminfo, "MemAvailable")}
+	load, _, _ := strings.Cut(read(h, "/proc/loadavg"), " ")
+	m.Load, _ = strconv.ParseFloat(load, 64)
+	for _, path := range localMounts(read(h, "/proc/1/mounts")) {
+		var fs unix.Statfs_t
+		if unix.Statfs(filepath.Join(h.Root, path), &fs) == nil {
+			block := uint64(fs.Bsize)
+			m.Filesystems = append(m.Filesystems, &agentv1.FilesystemUsage{Path: clip(path), SizeBytes: fs.Blocks * block, AvailableBytes: fs.Bavail * block})
+		}
+	}
+	m.Time = timestamppb.Now()
+	return m
+}
+
+// localMounts returns / and the first mount point of each other disk in proc_pid_mounts(5). It leaves out network file systems,
+// on which statfs(2) can block.
+func localMounts(mounts string) []string {
+	paths, devices := []string{"/"}, map[string]bool{}
+	for line := range strings.Lines(mounts) {
+		f := strings.Fields(line)
+		if len(f) < 3 || devices[f[0]] || !slices.Contains([]string{"ext3", "ext4", "xfs", "btrfs", "zfs"}, f[2]) {
+			continue
+		}
+		devices[f[0]] = true
+		if path := strings.ReplaceAll(f[1], `\040`, " "); !slices.Contains(paths, path) && len(paths) < maxFilesystems {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
