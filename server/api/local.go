@@ -1,10 +1,14 @@
 package api
 
 import (
-	"cmp"
+	"bufio"
 	"context"
+	"io"
+	"slices"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -12,23 +16,39 @@ import (
 
 // The calls in this file concern only the server that answers them, so they work without a leader.
 
-// defaultAuditLimit is the number of audit records returned when the request sets no limit.
-const defaultAuditLimit = 100
-
 // AuditTrail reads this server's audit trail.
 type AuditTrail interface {
-	List(since time.Time, caller string, limit int) ([]*provisionrv1.AuditRecord, error)
+	List(query *provisionrv1.ListAuditRecordsRequest) ([]*provisionrv1.AuditRecord, error)
+	Export(w io.Writer, since time.Time) error
 }
 
 func (s *clusterService) ListAuditRecords(_ context.Context, req *provisionrv1.ListAuditRecordsRequest) (*provisionrv1.ListAuditRecordsResponse, error) {
 	if s.AuditTrail == nil {
 		return nil, errs.New(errs.Unsupported, "this server keeps no audit trail")
 	}
-	records, err := s.AuditTrail.List(req.GetSince().AsTime(), req.GetUser(), cmp.Or(int(req.GetLimit()), defaultAuditLimit))
+	records, err := s.AuditTrail.List(req)
 	if err != nil {
 		return nil, err
 	}
 	return &provisionrv1.ListAuditRecordsResponse{Records: records}, nil
+}
+
+func (s *clusterService) ExportAuditTrail(req *provisionrv1.ExportAuditTrailRequest, stream grpc.ServerStreamingServer[provisionrv1.AuditChunk]) error {
+	if s.AuditTrail == nil {
+		return errs.New(errs.Unsupported, "this server keeps no audit trail")
+	}
+	w := bufio.NewWriterSize(auditWriter(stream.Send), 64<<10)
+	if err := s.AuditTrail.Export(w, req.GetSince().AsTime()); err != nil {
+		return err
+	}
+	return w.Flush()
+}
+
+// auditWriter sends each write as one chunk.
+type auditWriter func(*provisionrv1.AuditChunk) error
+
+func (send auditWriter) Write(p []byte) (int, error) {
+	return len(p), send(&provisionrv1.AuditChunk{Data: slices.Clone(p)})
 }
 
 func (s *clusterService) SetLogLevel(_ context.Context, req *provisionrv1.SetLogLevelRequest) (*provisionrv1.SetLogLevelResponse, error) {

@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"bufio"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -14,7 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/auditchain"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -30,8 +29,6 @@ const (
 const (
 	fileLayout = "2006-01-02.jsonl"
 	day        = 24 * time.Hour
-	// maxLine bounds a record that is read back, in bytes.
-	maxLine = 1 << 20
 )
 
 // Trail is the audit trail of one server. It is safe for concurrent use.
@@ -43,6 +40,8 @@ type Trail struct {
 	mu    sync.Mutex
 	today string
 	file  *os.File
+	// head is the hash of the last record, while file is open.
+	head string
 	// used is the number of bytes written today, by caller name.
 	used map[string]int
 	err  error
@@ -84,6 +83,7 @@ func (t *Trail) write(r *provisionrv1.AuditRecord) error {
 }
 
 func (t *Trail) writeLine(r *provisionrv1.AuditRecord) error {
+	r.Previous = t.head
 	line, err := protojson.Marshal(r)
 	if err != nil {
 		return err
@@ -94,6 +94,7 @@ func (t *Trail) writeLine(r *provisionrv1.AuditRecord) error {
 		// Reopening terminates the partial line.
 		return errors.Join(err, t.closeFile())
 	}
+	t.head = auditchain.Hash(line)
 	return nil
 }
 
@@ -109,6 +110,16 @@ func (t *Trail) openFile(name string) (err error) {
 		return nil
 	}
 	if err := os.MkdirAll(t.dir, 0o700); err != nil {
+		return err
+	}
+	names, err := t.files(time.Time{})
+	t.head = ""
+	for i := len(names) - 1; i >= 0 && t.head == "" && err == nil; i-- {
+		// If the clock was set back, continue the newest file, so that the order of the files remains that of the chain.
+		name = max(name, names[i])
+		t.head, err = t.headOf(names[i])
+	}
+	if err != nil {
 		return err
 	}
 	if t.file, err = os.OpenFile(filepath.Join(t.dir, name), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600); err != nil {
@@ -156,40 +167,6 @@ func (t *Trail) files(since time.Time) (names []string, err error) {
 		}
 	}
 	return names, err
-}
-
-// List returns the newest records at or after a time, at most limit, oldest first. An empty caller matches all callers.
-func (t *Trail) List(since time.Time, caller string, limit int) (records []*provisionrv1.AuditRecord, err error) {
-	matches := func(r *provisionrv1.AuditRecord) bool {
-		return !r.GetTime().AsTime().Before(since) && (caller == "" || caller == r.GetCaller().GetName())
-	}
-	names, err := t.files(since)
-	for i := len(names) - 1; i >= 0 && len(records) < limit && err == nil; i-- {
-		var older []*provisionrv1.AuditRecord
-		older, err = readLast(filepath.Join(t.dir, names[i]), limit-len(records), matches)
-		records = append(older, records...)
-	}
-	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read the audit trail: %w", err).WithHint("check the disk and the permissions of %s", t.dir)
-	}
-	return records, nil
-}
-
-// readLast returns the last n matching records of a file. It skips lines that were cut off.
-func readLast(path string, n int, matches func(*provisionrv1.AuditRecord) bool) (records []*provisionrv1.AuditRecord, err error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	decoder, lines := protojson.UnmarshalOptions{DiscardUnknown: true}, bufio.NewScanner(f)
-	for lines.Buffer(nil, maxLine); lines.Scan(); {
-		if r := new(provisionrv1.AuditRecord); decoder.Unmarshal(lines.Bytes(), r) == nil && matches(r) {
-			records = append(records, r)
-			records = records[max(0, len(records)-n):]
-		}
-	}
-	return records, lines.Err()
 }
 
 // Err returns why the latest record could not be written, or nil.

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"bytes"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -9,6 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/auditchain"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -25,9 +29,9 @@ func byAnn(outcome string) *provisionrv1.AuditRecord {
 	return &provisionrv1.AuditRecord{Caller: &provisionrv1.Caller{Name: "ann"}, Outcome: outcome}
 }
 
-func wantOutcomes(t *testing.T, trail *Trail, caller string, limit int, want string) {
+func wantOutcomes(t *testing.T, trail *Trail, caller string, limit uint32, want string) {
 	t.Helper()
-	records, err := trail.List(time.Time{}, caller, limit)
+	records, err := trail.List(&provisionrv1.ListAuditRecordsRequest{User: caller, Limit: limit})
 	var got []string
 	for _, r := range records {
 		got = append(got, r.GetOutcome())
@@ -70,5 +74,42 @@ func TestPartialLineIsSkipped(t *testing.T) {
 		}
 		trail.Append(byAnn("ok"))
 		wantOutcomes(t, trail, "", 9, "ok")
+	})
+}
+
+func TestChainSurvivesDaysCrashesAndClockChanges(t *testing.T) {
+	dir := t.TempDir()
+	for restarts := range 2 {
+		// Each bubble starts at the same time, so the second one sees a clock that was set back.
+		synctest.Test(t, func(t *testing.T) {
+			trail := New(dir, "s1", 9, slog.New(slog.DiscardHandler))
+			defer trail.Close()
+			for range 3 {
+				trail.Append(byAnn("ok"))
+				<-time.After(day)
+			}
+			var export bytes.Buffer
+			if _, err := trail.file.WriteString(`{"outc`); err != nil || trail.Export(&export, time.Time{}) != nil {
+				t.Fatal("cannot export", err)
+			}
+			if got, err := auditchain.Verify(&export, trail.head); err != nil || got.Records != 3*(restarts+1) || got.Damaged != restarts+1 {
+				t.Errorf("%+v, %v", got, err)
+			}
+		})
+	}
+}
+
+func TestSearch(t *testing.T) {
+	withTrail(t, func(t *testing.T, trail *Trail) {
+		trail.Append(&provisionrv1.AuditRecord{Person: "bob@example.com", Method: "/ScalePool", Target: "name=web", Remote: "192.0.2.1:1", Outcome: "denied"})
+		<-time.After(time.Hour)
+		trail.Append(byAnn("ok"))
+		for _, query := range []*provisionrv1.ListAuditRecordsRequest{
+			{User: "bob@example.com"}, {Method: "scale"}, {Outcome: "denied"}, {Text: "web"}, {Text: "192.0.2.1"}, {Until: timestamppb.Now()},
+		} {
+			if got, err := trail.List(query); len(got) != 1 || got[0].GetOutcome() != "denied" {
+				t.Errorf("%v: %v, %v", query, got, err)
+			}
+		}
 	})
 }

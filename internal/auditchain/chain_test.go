@@ -1,0 +1,51 @@
+package auditchain
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func chainOf(targets ...string) (lines []string, head string) {
+	for _, target := range targets {
+		line := fmt.Sprintf(`{"target":%q,"previous":%q}`, target, head)
+		lines, head = append(lines, line), Hash([]byte(line))
+	}
+	return lines, head
+}
+
+func TestVerify(t *testing.T) {
+	l, head := chainOf("a", "b", "c")
+	rewritten, _ := chainOf("a", "x", "c")
+	for name, test := range map[string]struct {
+		lines []string
+		want  string
+	}{
+		"intact":         {l, "<nil>"},
+		"oldest expired": {l[1:], "<nil>"},
+		"power loss":     {[]string{l[0], `{"tar`, l[1], l[2]}, "<nil>"},
+		"changed":        {[]string{l[0], rewritten[1], l[2]}, "before line 3"},
+		"removed":        {[]string{l[0], l[2]}, "before line 2"},
+		"garbled":        {[]string{l[0], l[1][1:], l[2]}, "before line 3"},
+		"reordered":      {[]string{l[1], l[0], l[2]}, "before line 2"},
+		"truncated":      {l[:2], "truncated or rewritten"},
+		"rewritten":      {rewritten, "truncated or rewritten"},
+		"empty":          {nil, "no records"},
+	} {
+		if _, err := Verify(strings.NewReader(strings.Join(test.lines, "\n")), head); !strings.Contains(fmt.Sprint(err), test.want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// No line can take the place of a record in an anchored chain.
+func FuzzVerify(f *testing.F) {
+	l, head := chainOf("a", "b", "c")
+	f.Add("{}")
+	f.Add(l[1] + " ")
+	f.Fuzz(func(t *testing.T, middle string) {
+		if _, err := Verify(strings.NewReader(l[0]+"\n"+middle+"\n"+l[2]), head); err == nil && !strings.Contains(middle, l[1]) {
+			t.Errorf("accepted %q", middle)
+		}
+	})
+}
