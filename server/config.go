@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/signin"
 )
 
 // DefaultAuditDays covers a yearly review with a month to spare.
@@ -83,6 +84,10 @@ type Config struct {
 	Backup *backup.Config
 	// AuditDays is the number of days that audit records are kept. Default: [DefaultAuditDays].
 	AuditDays int
+	// OIDC lets people sign in through an OpenID Connect issuer. Default: off.
+	OIDC signin.OIDC
+	// APIRateLimit is the number of requests per second for each credential. Default: auth.DefaultRateLimit.
+	APIRateLimit int
 	// LogLevel is the level of Logger, which the API may change. Default: the level is fixed.
 	LogLevel *slog.LevelVar
 	// Simulate runs the agent of a simulated machine until ctx ends. Default: machines of the provider sim never join.
@@ -149,7 +154,7 @@ func (c *Config) check() error {
 	case c.Bootstrap && c.JoinToken != "":
 		return errs.New(errs.Invalid, "cannot start: a member either begins a cluster or joins one").WithHint("give --bootstrap or --join, not both")
 	}
-	return nil
+	return c.OIDC.Check()
 }
 
 // hosts are the addresses to listen on: those configured and the gateways.

@@ -27,6 +27,7 @@ import (
 	"github.com/provisionr/provisionr/server/notify"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/session"
+	"github.com/provisionr/provisionr/server/signin"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 )
@@ -95,7 +96,8 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	log := s.config.Logger.With("part", "api")
 	door, err := auth.New(auth.Config{
-		State: func() auth.Records { return s.store.Read() }, Roots: s.roots, Public: []string{api.JoinMethod},
+		State: func() auth.Records { return s.store.Read() }, Roots: s.roots, RateLimit: s.config.APIRateLimit,
+		Public:  []string{api.JoinMethod, provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName},
 		Current: s.current.Load, Audit: s.trail.Append, Logger: log,
 		Changed: func() <-chan struct{} {
 			return s.store.Watch(state.TableUsers, state.TableTokens, state.TableMembers, state.TableAuthorities, state.TableRevocations)
@@ -104,6 +106,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	if err != nil {
 		return err
 	}
+	sessions := signin.New(signin.Config{Door: door, Log: s.node, State: s.store.Read, OIDC: s.config.OIDC})
 	page, err := console.New()
 	if err != nil {
 		return err
@@ -113,7 +116,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		return err
 	}
 	service, err := api.New(api.Config{
-		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
+		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
 		Firewall: reconcile.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
 		MayReboot: reconcile.MayReboot, RebootTimeout: reconcile.RebootDeadline, VpnNodes: desired.VpnNodes,

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -99,7 +100,27 @@ func (s *accessService) ListTokens(ctx context.Context, _ *provisionrv1.ListToke
 
 // withoutHash leaves out what nobody needs to see.
 func withoutHash(t *provisionrv1.Token) *provisionrv1.Token {
-	return &provisionrv1.Token{Metadata: t.GetMetadata(), User: t.GetUser(), Role: t.GetRole(), Expires: t.GetExpires()}
+	return &provisionrv1.Token{
+		Metadata: t.GetMetadata(), User: t.GetUser(), Role: t.GetRole(), Expires: t.GetExpires(), Pools: t.GetPools(), Session: t.GetSession(),
+	}
+}
+
+// tokenRole returns the role of a new token, and checks that the user can use the token's pools.
+func tokenRole(user *provisionrv1.User, req *provisionrv1.CreateTokenRequest) (provisionrv1.Role, error) {
+	role := cmp.Or(req.Role, state.HighestRole(user))
+	if len(req.Pools) == 0 {
+		return role, nil
+	}
+	if req.Role == provisionrv1.Role_ROLE_ADMIN {
+		return 0, errs.New(errs.Invalid, "cannot create the token: the role admin cannot be restricted to pools").WithHint("use the role viewer or operator")
+	}
+	for _, pool := range req.Pools {
+		if needed := max(req.Role, provisionrv1.Role_ROLE_VIEWER); state.RoleOnPool(user, pool) < needed {
+			return 0, errs.New(errs.Invalid, "cannot create the token: user %s lacks the role %s on pool %s", user.GetMetadata().GetName(), state.RoleName(needed), pool).
+				WithHint("add it to spec.grants of the user")
+		}
+	}
+	return min(role, provisionrv1.Role_ROLE_OPERATOR), nil
 }
 
 func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.CreateTokenRequest) (*provisionrv1.CreateTokenResponse, error) {
@@ -116,9 +137,9 @@ func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.Creat
 	if user == nil {
 		return nil, notFound("user", owner)
 	}
-	role := req.Role
-	if role == provisionrv1.Role_ROLE_UNSPECIFIED {
-		role = user.GetSpec().GetRole()
+	role, err := tokenRole(user, req)
+	if err != nil {
+		return nil, err
 	}
 	name := req.Name
 	if name == "" {
@@ -126,7 +147,7 @@ func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.Creat
 	}
 	secret, sum := auth.NewToken(name)
 	token := &provisionrv1.Token{
-		Metadata: &provisionrv1.Metadata{Name: name}, User: owner, Role: role,
+		Metadata: &provisionrv1.Metadata{Name: name}, User: owner, Role: role, Pools: req.Pools,
 		SecretSha256: sum, Expires: timestamppb.New(time.Now().Add(ttl)),
 	}
 	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{

@@ -147,6 +147,8 @@ type Config struct {
 	ZoneKeys ZoneKeys
 	// Fault returns what keeps this server from writing, or nil. Default: nothing does.
 	Fault func() error
+	// SignIn signs people in. Default: the service is not offered.
+	SignIn provisionrv1.SignInServiceServer
 	// AuditTrail reads the audit trail. Default: there is none.
 	AuditTrail AuditTrail
 	// LogLevel is the level of Logger. Default: it cannot be changed.
@@ -160,7 +162,7 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// JoinMethod is the one method that needs no caller: a new server has a token instead.
+// JoinMethod needs no caller: a new server has a token instead.
 const JoinMethod = memberv1.JoinService_Join_FullMethodName
 
 // API serves port 7443.
@@ -186,6 +188,9 @@ func New(c Config) (*API, error) {
 	loopback := newLoopback(chain)
 	register(both{server, loopback}, b)
 	memberv1.RegisterJoinServiceServer(server, &joinService{base: b})
+	if c.SignIn != nil {
+		provisionrv1.RegisterSignInServiceServer(server, c.SignIn)
+	}
 	gateway, err := newGateway(loopback)
 	if err != nil {
 		return nil, err

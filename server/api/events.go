@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -25,7 +26,7 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 	if err != nil {
 		return nil, err
 	}
-	events, err := newest(snapshot, req)
+	events, err := newest(ctx, snapshot, req)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +34,7 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 }
 
 // newest returns the newest matching events, oldest first.
-func newest(snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
+func newest(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
 	limit := int(req.Limit)
 	switch {
 	case limit == 0 && paged(req):
@@ -49,7 +50,8 @@ func newest(snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*p
 	}
 	var events []*provisionrv1.Event
 	for e := range snapshot.Events(req.After) {
-		if matches(e, req) && selector.Matches(e) {
+		// The door would filter these too, but only after the limit was applied.
+		if matches(e, req) && selector.Matches(e) && auth.Sees(ctx, e.GetPool()) {
 			events = append(events, e)
 		}
 	}
@@ -82,7 +84,7 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 	defer leave()
 	changed := s.State.Watch(state.TableEvents)
 	snapshot := s.State.Read()
-	first, err := newest(snapshot, req)
+	first, err := newest(ctx, snapshot, req)
 	if err != nil {
 		return err
 	}

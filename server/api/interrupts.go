@@ -38,7 +38,7 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 			switch {
 			case t.plan.Error != "" || t.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY:
 				// It is replaced, or serves nobody.
-			case auth.CallerOf(ctx).GetRole() < provisionrv1.Role_ROLE_OPERATOR:
+			case auth.FromContext(ctx).RoleOn(c.Name) < provisionrv1.Role_ROLE_OPERATOR:
 				e.silent(t.plan.Machine, "previewing a manifest on machines requires the operator role")
 			case !connected[t.plan.Id]:
 				e.silent(t.plan.Machine, "the agent is not connected")

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -190,7 +191,7 @@ func resourceLosses(was, is *provisionrv1.PoolSpec) []string {
 }
 
 // userLosses lists the access that an API user loses or regains.
-func userLosses(was, is *provisionrv1.User) []string {
+func userLosses(was, is *provisionrv1.User) (lost []string) {
 	name, before, now := is.GetMetadata().GetName(), was.GetSpec(), is.GetSpec()
 	switch {
 	case now.GetDisabled() && !before.GetDisabled():
@@ -198,7 +199,17 @@ func userLosses(was, is *provisionrv1.User) []string {
 	case before.GetDisabled() && !now.GetDisabled():
 		return []string{fmt.Sprintf("user %s is enabled again", name)}
 	case now.GetRole() < before.GetRole():
-		return []string{fmt.Sprintf("user %s loses the role %s", name, strings.ToLower(strings.TrimPrefix(before.GetRole().String(), "ROLE_")))}
+		lost = append(lost, fmt.Sprintf("user %s loses the role %s", name, state.RoleName(before.GetRole())))
 	}
-	return nil
+	for _, g := range before.GetGrants() {
+		if state.RoleOnPool(is, g.GetPool()) < g.GetRole() {
+			lost = append(lost, fmt.Sprintf("user %s loses the role %s on pool %s", name, state.RoleName(g.GetRole()), g.GetPool()))
+		}
+	}
+	for _, claim := range auth.Claims(was) {
+		if !auth.Admits(is, claim) {
+			lost = append(lost, fmt.Sprintf("%q can no longer sign in as user %s", claim, name))
+		}
+	}
+	return lost
 }

@@ -31,6 +31,12 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 	if err != nil {
 		return nil, err
 	}
+	// A plan can describe providers, networks and other pools, which not every caller may see.
+	if !auth.Sees(ctx, "") {
+		if err := withinGrants(ctx, snapshot, req.Objects); err != nil {
+			return nil, err
+		}
+	}
 	objects, err := admit(snapshot, req.Objects)
 	if err != nil {
 		return nil, err
@@ -52,6 +58,9 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	}
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
+		return nil, err
+	}
+	if err := withinGrants(ctx, snapshot, req.Objects); err != nil {
 		return nil, err
 	}
 	if err := mayApply(auth.CallerOf(ctx), req.Objects); err != nil {

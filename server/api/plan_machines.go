@@ -71,7 +71,7 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 // difference, so only who may read all that a machine has may ask.
 func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) (*state.Snapshot, error) {
 	caller := auth.CallerOf(ctx)
-	if caller.GetRole() < provisionrv1.Role_ROLE_OPERATOR {
+	if withinGrants(ctx, snapshot, objects) != nil {
 		return nil, errs.New(errs.Denied, "cannot compare machines with a manifest: it needs the role operator").
 			WithHint("viewers can run it without a manifest, to compare machines with their current desired state")
 	}

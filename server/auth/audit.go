@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -26,8 +27,31 @@ var targetFields = []protoreflect.Name{
 	"level", "abandon", "at_once", "cancel", "dry_run",
 }
 
-// audited reports whether a method is recorded even when it is allowed. Those that viewers may call are not.
-func (d *Door) audited(method string) bool { return d.roles[method] != provisionrv1.Role_ROLE_VIEWER }
+// audited reports whether a method is recorded even when it is allowed. Reads that viewers may make are not.
+func (d *Door) audited(method string) bool {
+	switch method {
+	case provisionrv1.AccessService_EndSession_FullMethodName:
+		return true
+	case provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName:
+		return false // See AuditSignIn.
+	}
+	return d.roles[method] != provisionrv1.Role_ROLE_VIEWER
+}
+
+// AuditSignIn records an attempt to create a session, which is nil if no user was identified.
+func (d *Door) AuditSignIn(session *provisionrv1.Token, remote string, err error) {
+	r := &provisionrv1.AuditRecord{
+		Method: "SignIn", Remote: remote, Person: session.GetSession().GetPerson(), Outcome: "ok", Target: "issued=token/" + session.GetMetadata().GetName(),
+	}
+	if session != nil {
+		r.Caller = &provisionrv1.Caller{Name: session.GetUser(), Kind: string(pki.User)}
+		r.Credential = cmp.Or(session.GetSession().GetClaim(), "token "+session.GetSession().GetToken())
+	}
+	if err != nil {
+		r.Outcome, r.Target = string(errs.KindOf(err)), text.Clip(err.Error(), 512)
+	}
+	d.config.Audit(r)
+}
 
 // auditResult logs and records a call that was allowed and has ended.
 func (d *Door) auditResult(ctx context.Context, method string, req, resp any, err error) {
@@ -55,7 +79,7 @@ func (d *Door) auditRefusal(ctx context.Context, method string, req any, err err
 func (d *Door) record(ctx context.Context, method string, target []string, outcome string) {
 	r := &provisionrv1.AuditRecord{Method: method, Target: text.Clip(strings.Join(target, " "), maxTarget), Outcome: outcome}
 	if s := FromContext(ctx); s != nil {
-		r.Caller, r.Credential, r.Remote = s.Caller, s.Credential, s.remote
+		r.Caller, r.Credential, r.Person, r.Remote = s.Caller, s.Credential, s.Person, s.remote
 	}
 	d.config.Audit(r)
 }
@@ -77,6 +101,10 @@ func targetOf(req any) (target []string) {
 		}
 	}
 	switch r := req.(type) {
+	case *provisionrv1.CreateTokenRequest:
+		for _, pool := range r.GetPools() {
+			target = append(target, "pool/"+pool)
+		}
 	case *provisionrv1.ExecRequest:
 		target = append(target, fmt.Sprintf("command=%q", r.GetCommand()))
 	case interface{ GetMember() *provisionrv1.Member }:

@@ -29,12 +29,13 @@ type records struct {
 	tokens map[string]*provisionrv1.Token
 }
 
-func (r *records) Cluster() *provisionrv1.Cluster           { return &provisionrv1.Cluster{Id: "c-1"} }
-func (r *records) User(name string) *provisionrv1.User      { return r.users[name] }
-func (r *records) Token(name string) *provisionrv1.Token    { return r.tokens[name] }
-func (r *records) Revoked(string, string) bool              { return false }
-func (r *records) Member(string) *provisionrv1.Member       { return nil }
-func (r *records) user(name string, role provisionrv1.Role) { r.users[name] = user(name, role) }
+func (r *records) Cluster() *provisionrv1.Cluster            { return &provisionrv1.Cluster{Id: "c-1"} }
+func (r *records) User(name string) *provisionrv1.User       { return r.users[name] }
+func (r *records) Token(name string) *provisionrv1.Token     { return r.tokens[name] }
+func (r *records) Revoked(string, string) bool               { return false }
+func (r *records) Member(string) *provisionrv1.Member        { return nil }
+func (r *records) MachineNamed(string) *provisionrv1.Machine { return nil }
+func (r *records) user(name string, role provisionrv1.Role)  { r.users[name] = user(name, role) }
 
 func user(name string, role provisionrv1.Role) *provisionrv1.User {
 	return &provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.UserSpec{Role: role}}

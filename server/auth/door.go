@@ -1,11 +1,10 @@
 package auth
 
 import (
-	"context"
+	"cmp"
 	"crypto/x509"
 	"log/slog"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -19,6 +18,7 @@ type Records interface {
 	User(name string) *provisionrv1.User
 	Token(name string) *provisionrv1.Token
 	Member(name string) *provisionrv1.Member
+	MachineNamed(name string) *provisionrv1.Machine
 	// Revoked reports whether a certificate is refused, by its serial number or the fingerprint of its key.
 	Revoked(serial, fingerprint string) bool
 }
@@ -41,6 +41,8 @@ type Config struct {
 	Audit func(*provisionrv1.AuditRecord)
 	// Logger gets a line for the same calls, without their targets. Required.
 	Logger *slog.Logger
+	// RateLimit is the number of requests per second that one credential may make. Default: [DefaultRateLimit].
+	RateLimit int
 	// Now is the clock. Default: time.Now.
 	Now func() time.Time
 }
@@ -51,6 +53,8 @@ type Door struct {
 	public map[string]bool
 	roles  map[string]provisionrv1.Role
 	chains verifiedChains
+	// callers limits requests by credential, and anonymous by address.
+	callers, anonymous *limiter
 }
 
 // New makes a Door. It fails if any method of the API lacks a role.
@@ -72,88 +76,60 @@ func New(c Config) (*Door, error) {
 		return nil, err
 	}
 	d := &Door{config: c, roles: roles, public: make(map[string]bool)}
+	d.callers, d.anonymous = newLimiter(cmp.Or(c.RateLimit, DefaultRateLimit)), newLimiter(anonymousRateLimit)
 	for _, m := range c.Public {
 		d.public[m] = true
 	}
 	return d, nil
 }
 
-// Session is an authenticated caller.
-type Session struct {
-	// Caller as of the last check.
-	Caller *provisionrv1.Caller
-	// Credential names what the caller showed: "certificate SERIAL" or "token NAME".
-	Credential string
-	// Expires is when the credential ends; the zero value if it does not.
-	Expires time.Time
-	// remote is the caller's network address.
-	remote string
-	// check authenticates again with the same credential.
-	check func() (*provisionrv1.Caller, error)
-}
-
-type sessionKey struct{}
-
-// NewContext returns a context that carries the session.
-func NewContext(ctx context.Context, s *Session) context.Context {
-	return context.WithValue(ctx, sessionKey{}, s)
-}
-
-// FromContext returns the session of a call, or nil.
-func FromContext(ctx context.Context) *Session {
-	s, _ := ctx.Value(sessionKey{}).(*Session)
-	return s
-}
-
-// CallerOf returns who makes the call; nil where nobody was authenticated.
-func CallerOf(ctx context.Context) *provisionrv1.Caller {
-	if s := FromContext(ctx); s != nil {
-		return s.Caller
-	}
-	return nil
-}
-
-// Authenticate finds out who makes a request. Errors have the kind errs.Unauthenticated or errs.Denied,
-// or errs.Unavailable while the state is not current.
+// Authenticate finds out who makes a request, and counts it against the rate limits. Errors have the kind errs.Unauthenticated,
+// errs.Denied or errs.Exhausted, or errs.Unavailable while the state is not current.
 func (d *Door) Authenticate(r *http.Request) (*Session, error) {
-	s := &Session{remote: r.RemoteAddr}
-	if text, present := bearer(r); present {
-		name, sum, ok := parseToken(text)
-		if !ok {
-			return nil, errs.New(errs.Unauthenticated, "cannot accept the Authorization header: it holds no token").
-				WithHint("send \"Authorization: Bearer pvr_...\", or the token as the password of Basic authentication")
-		}
-		s.Credential = "token " + name
-		s.check = func() (*provisionrv1.Caller, error) { return d.tokenCaller(name, sum) }
-	} else if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		chain := r.TLS.PeerCertificates
-		s.Credential = "certificate " + pki.Serial(chain[0])
-		s.check = func() (*provisionrv1.Caller, error) { return d.certCaller(chain) }
-	} else {
-		return nil, errs.New(errs.Unauthenticated, "cannot tell who is calling: no client certificate and no token").
-			WithHint("use a context file with a client certificate, or send a token")
+	if token, present := bearer(r); present {
+		return d.AuthenticateToken(token, r.RemoteAddr)
 	}
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return nil, d.reject(r.RemoteAddr, errs.New(errs.Unauthenticated, "cannot tell who is calling: no client certificate and no token").
+			WithHint("run `provisionr login`, use a context file with a client certificate, or send a token"))
+	}
+	chain := r.TLS.PeerCertificates
+	return d.authenticate(r.RemoteAddr, func() (*Session, error) { return d.certSession(chain) })
+}
+
+// AuthenticateToken is [Door.Authenticate] for a token that came from the address remote.
+func (d *Door) AuthenticateToken(token, remote string) (*Session, error) {
+	name, sum, ok := parseToken(token)
+	if !ok {
+		return nil, d.reject(remote, errs.New(errs.Unauthenticated, "cannot accept token: it is not a Provisionr token").
+			WithHint("tokens start with pvr_; send one as \"Authorization: Bearer TOKEN\", or as the password of Basic authentication"))
+	}
+	return d.authenticate(remote, func() (*Session, error) { return d.tokenSession(name, sum) })
+}
+
+func (d *Door) authenticate(remote string, check func() (*Session, error)) (*Session, error) {
 	// Asked first: what is current now may not have been when the check failed.
 	current := d.config.Current()
-	caller, err := s.check()
+	s, err := check()
 	if err != nil && !current {
 		return nil, errs.New(errs.Unavailable, "cannot tell yet who is calling: this server has not caught up with the cluster since it started").
 			WithHint("try again in a moment, or ask another server")
 	}
 	if err != nil {
+		return nil, d.reject(remote, err)
+	}
+	if err := d.callers.take(s.Credential, d.config.Now()); err != nil {
 		return nil, err
 	}
-	s.Caller = caller
-	if name, ok := strings.CutPrefix(s.Credential, "token "); !ok {
-		s.Expires = r.TLS.PeerCertificates[0].NotAfter
-	} else if end := d.config.State().Token(name).GetExpires(); end != nil {
-		s.Expires = end.AsTime()
-	}
+	s.remote, s.check = remote, check
 	return s, nil
 }
 
-// certCaller verifies the chain although the TLS layer did: connections outlive certificates and authorities.
-func (d *Door) certCaller(chain []*x509.Certificate) (*provisionrv1.Caller, error) {
+// reject counts a failed authentication and returns its error, or that of the rate limit.
+func (d *Door) reject(remote string, err error) error { return cmp.Or(d.LimitAnonymous(remote), err) }
+
+// certSession verifies the chain although the TLS layer did: connections outlive certificates and authorities.
+func (d *Door) certSession(chain []*x509.Certificate) (*Session, error) {
 	id, err := d.chains.verify(chain, d.config.Roots(), d.config.Now())
 	if err != nil {
 		return nil, err
@@ -162,24 +138,35 @@ func (d *Door) certCaller(chain []*x509.Certificate) (*provisionrv1.Caller, erro
 	if id.Cluster != records.Cluster().GetId() {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate of %s: it is of another cluster", id)
 	}
-	if records.Revoked(pki.Serial(chain[0]), pki.CertFingerprint(chain[0])) {
-		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate %s of %s %q: it was revoked", pki.Serial(chain[0]), id.Kind, id.Name).
+	serial := pki.Serial(chain[0])
+	if records.Revoked(serial, pki.CertFingerprint(chain[0])) {
+		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate %s of %s %q: it was revoked", serial, id.Kind, id.Name).
 			WithHint("an admin makes a new one with: provisionr user issue-cert")
 	}
+	s, err := holderSession(records, id, chain[0])
+	if err != nil {
+		return nil, err
+	}
+	s.Credential, s.Expires = "certificate "+serial, chain[0].NotAfter
+	return s, nil
+}
+
+// holderSession returns the rights of a valid certificate's holder.
+func holderSession(records Records, id pki.ID, cert *x509.Certificate) (*Session, error) {
 	switch id.Kind {
 	case pki.User:
-		role, err := userRole(records, id.Name)
-		if err == nil && !holds(records.User(id.Name), chain[0]) {
-			err = errs.New(errs.Denied, "cannot let user %q in: the certificate is of a user of that name who was deleted", id.Name).
+		s, err := userSession(records, id.Name)
+		if err == nil && !holds(records.User(id.Name), cert) {
+			return nil, errs.New(errs.Denied, "cannot let user %q in: the certificate is of a user of that name who was deleted", id.Name).
 				WithHint("an admin makes a new one with: provisionr user issue-cert")
 		}
-		return &provisionrv1.Caller{Name: id.Name, Kind: string(pki.User), Role: role}, err
+		return s, err
 	case pki.Server:
 		if records.Member(id.Name) == nil {
 			return nil, errs.New(errs.Denied, "cannot let server %q in: it is not a member", id.Name)
 		}
-		// A member commits what it likes through Raft: less than admin here would be for show.
-		return &provisionrv1.Caller{Name: id.Name, Kind: string(pki.Server), Role: provisionrv1.Role_ROLE_ADMIN}, nil
+		// A member can commit anything through Raft, so a lower role would protect nothing.
+		return &Session{Caller: &provisionrv1.Caller{Name: id.Name, Kind: string(pki.Server), Role: provisionrv1.Role_ROLE_ADMIN}}, nil
 	}
 	return nil, errs.New(errs.Denied, "cannot let %s %q in: only users and servers call the API", id.Kind, id.Name).
 		WithHint("agents connect to port 7444")
@@ -198,38 +185,47 @@ func holds(user *provisionrv1.User, cert *x509.Certificate) bool {
 	return !pki.Issued(cert).Add(issuedEarly).Before(user.GetMetadata().GetCreated().AsTime())
 }
 
-func (d *Door) tokenCaller(name string, sum [32]byte) (*provisionrv1.Caller, error) {
+func (d *Door) tokenSession(name string, sum [32]byte) (*Session, error) {
+	const renew = "sign in with `provisionr login`, or ask an admin to run `provisionr token create`"
 	records := d.config.State()
 	token := records.Token(name)
 	// An unknown name and a wrong secret get the same answer.
 	if !sameHash(token.GetSecretSha256(), sum) {
-		return nil, errs.New(errs.Unauthenticated, "cannot accept token: it is unknown or wrong").
-			WithHint("an admin makes tokens with: provisionr token create")
+		return nil, errs.New(errs.Unauthenticated, "cannot accept token: it is unknown or wrong").WithHint(renew)
 	}
-	if end := token.GetExpires(); end != nil && d.config.Now().After(end.AsTime()) {
-		return nil, errs.New(errs.Unauthenticated, "cannot accept token %q: it expired at %s", name, end.AsTime().UTC().Format(time.RFC3339)).
-			WithHint("an admin makes a new one with: provisionr token create")
+	var expires time.Time
+	if token.GetExpires() != nil {
+		if expires = token.GetExpires().AsTime(); !d.config.Now().Before(expires) {
+			return nil, errs.New(errs.Unauthenticated, "cannot accept token %q: it expired at %s", name, expires.Format(time.RFC3339)).WithHint(renew)
+		}
 	}
-	role, err := userRole(records, token.GetUser())
+	s, err := userSession(records, token.GetUser())
 	if err != nil {
 		return nil, err
 	}
-	if token.GetRole() != provisionrv1.Role_ROLE_UNSPECIFIED {
-		role = min(role, token.GetRole())
+	if claim := token.GetSession().GetClaim(); claim != "" && !Admits(records.User(token.GetUser()), claim) {
+		return nil, errs.New(errs.Unauthenticated, "cannot accept the session: user %q no longer lists %q", token.GetUser(), claim).WithHint(renew)
 	}
-	return &provisionrv1.Caller{Name: token.GetUser(), Kind: string(pki.User), Role: role}, nil
+	s.restrictTo(token)
+	s.Credential, s.Token, s.Person, s.Expires = "token "+name, token, token.GetSession().GetPerson(), expires
+	return s, nil
 }
 
-func userRole(records Records, name string) (provisionrv1.Role, error) {
+// userSession returns a session with all rights of a user.
+func userSession(records Records, name string) (*Session, error) {
 	user := records.User(name)
 	switch {
 	case user == nil:
-		return 0, errs.New(errs.Denied, "cannot let user %q in: there is no such user", name).
+		return nil, errs.New(errs.Denied, "cannot let user %q in: there is no such user", name).
 			WithHint("an admin adds users with a manifest of kind User")
 	case user.GetMetadata().GetDeleted() != nil:
-		return 0, errs.New(errs.Denied, "cannot let user %q in: the user was deleted", name)
+		return nil, errs.New(errs.Denied, "cannot let user %q in: the user was deleted", name)
 	case user.GetSpec().GetDisabled():
-		return 0, errs.New(errs.Denied, "cannot let user %q in: the user is disabled", name)
+		return nil, errs.New(errs.Denied, "cannot let user %q in: the user is disabled", name)
 	}
-	return user.GetSpec().GetRole(), nil
+	s := &Session{Caller: &provisionrv1.Caller{Name: name, Kind: string(pki.User), Role: user.GetSpec().GetRole()}}
+	for _, g := range user.GetSpec().GetGrants() {
+		s.grant(g.GetPool(), g.GetRole())
+	}
+	return s, nil
 }

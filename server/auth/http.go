@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -16,36 +17,50 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxPublic bounds what a stranger may send to a public method, in bytes.
-const maxPublic = 64 << 10
+// A request to a public method may have maxPublic bytes, which must arrive within publicTimeout.
+const (
+	maxPublic     = 64 << 10
+	publicTimeout = time.Minute
+)
 
 // Handler lets authenticated requests through to next, with their session in the context. Public gRPC methods pass
 // without one. Everything else is answered here, before its body is read.
 func (d *Door) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		grpc := IsGRPC(r)
-		if grpc && d.public[r.URL.Path] {
+		var session *Session
+		var err error
+		if IsGRPC(r) && d.public[r.URL.Path] {
 			r.Body = http.MaxBytesReader(w, r.Body, maxPublic)
-			next.ServeHTTP(w, r)
-			return
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(publicTimeout)) // HTTP/2 always supports it.
+			err = d.LimitAnonymous(r.RemoteAddr)
+		} else {
+			session, err = d.Authenticate(r)
 		}
-		session, err := d.Authenticate(r)
 		if err != nil {
-			d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
-				slog.String("http_method", r.Method), slog.String("path", clip(r.URL.Path)),
-				slog.String("outcome", string(errs.KindOf(err))), slog.String("error", err.Error()))
-			d.config.Audit(&provisionrv1.AuditRecord{
-				Remote: r.RemoteAddr, Method: clip(r.URL.EscapedPath()), Target: strings.ToValidUTF8(clip(err.Error()), ""), Outcome: string(errs.KindOf(err)),
-			})
-			if grpc {
-				WriteGRPCError(w, err)
-			} else {
-				WriteError(w, err)
-			}
+			d.refuse(w, r, err)
 			return
 		}
 		next.ServeHTTP(w, r.WithContext(NewContext(r.Context(), session)))
 	})
+}
+
+// refuse answers a request that did not pass. Those over a rate limit are not logged, which bounds the cost of a flood.
+func (d *Door) refuse(w http.ResponseWriter, r *http.Request, err error) {
+	if errs.Is(err, errs.Exhausted) {
+		w.Header().Set("Retry-After", "1")
+	} else {
+		d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
+			slog.String("http_method", r.Method), slog.String("path", clip(r.URL.Path)),
+			slog.String("outcome", string(errs.KindOf(err))), slog.String("error", err.Error()))
+		d.config.Audit(&provisionrv1.AuditRecord{
+			Remote: r.RemoteAddr, Method: clip(r.URL.EscapedPath()), Target: strings.ToValidUTF8(clip(err.Error()), ""), Outcome: string(errs.KindOf(err)),
+		})
+	}
+	if IsGRPC(r) {
+		WriteGRPCError(w, err)
+	} else {
+		WriteError(w, err)
+	}
 }
 
 // IsGRPC reports whether a request is a gRPC call.

@@ -6,6 +6,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
 )
 
 // recheckEvery is how long a stream may run on a credential before it is checked again.
@@ -17,8 +21,18 @@ func (d *Door) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, h
 		return nil, err
 	}
 	resp, err := handler(ctx, req)
+	session := FromContext(ctx)
+	if _, longPoll := req.(interface{ GetWait() *durationpb.Duration }); longPoll && err == nil {
+		err = d.stillAllowed(session, info.FullMethod)
+	}
 	d.auditResult(ctx, info.FullMethod, req, resp, err)
-	return resp, err
+	if err != nil {
+		return nil, err
+	}
+	if session.needsFilter(info.FullMethod) {
+		session.filterLists(resp.(proto.Message))
+	}
+	return resp, nil
 }
 
 // Stream authorises and audits streams. A stream whose caller loses the right to it ends.
@@ -28,15 +42,17 @@ func (d *Door) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo
 	}
 	ctx, end := context.WithCancelCause(ss.Context())
 	defer end(nil)
-	g := &guarded{ServerStream: ss, ctx: ctx, door: d, method: info.FullMethod, checked: d.config.Now()}
-	if d.config.Changed != nil && FromContext(ctx) != nil {
+	g := &guarded{ServerStream: ss, ctx: ctx, door: d, session: FromContext(ctx), method: info.FullMethod, checked: d.config.Now()}
+	if d.config.Changed != nil && g.session != nil {
 		go g.endWhenRevoked(end)
 	}
 	err := handler(srv, g)
 	if lost := context.Cause(ctx); lost != nil && ss.Context().Err() == nil {
 		err = lost
 	}
-	d.auditResult(ss.Context(), info.FullMethod, g.request, nil, err)
+	if !g.refused {
+		d.auditResult(ss.Context(), info.FullMethod, g.request, nil, err)
+	}
 	return err
 }
 
@@ -44,22 +60,37 @@ func (d *Door) enter(ctx context.Context, method string, req any) error {
 	if d.public[method] {
 		return nil
 	}
-	err := d.authorise(CallerOf(ctx), method)
+	err := d.authorise(FromContext(ctx), method, req)
 	if err != nil {
 		d.auditRefusal(ctx, method, req, err)
 	}
 	return err
 }
 
-// guarded is a stream that checks the caller again now and then.
+// stillAllowed authenticates the caller of a running call again. A call that relies on grants ends when any of them is lost.
+func (d *Door) stillAllowed(s *Session, method string) error {
+	if s == nil || s.check == nil {
+		return nil // No credential was involved.
+	}
+	now, err := s.check()
+	if err != nil || now.covers(s) || now.RoleOn("") >= d.roles[method] {
+		return err
+	}
+	return errs.New(errs.Denied, "cannot continue %s: user %q has lost a role", method, s.Caller.GetName()).
+		WithHint("`provisionr whoami` shows the current roles")
+}
+
+// guarded is a stream that authorises its request, filters its responses and checks the caller again now and then.
 type guarded struct {
 	grpc.ServerStream
 	// ctx ends when the caller loses the right to the stream.
-	ctx    context.Context
-	door   *Door
-	method string
-	// request is the first message that the caller sent.
+	ctx     context.Context
+	door    *Door
+	session *Session
+	method  string
+	// request is the first message that the caller sent, and refused says that it was denied.
 	request any
+	refused bool
 
 	mu      sync.Mutex
 	checked time.Time
@@ -67,18 +98,23 @@ type guarded struct {
 
 func (g *guarded) Context() context.Context { return g.ctx }
 
-// endWhenRevoked ends the stream as soon as its caller loses the right to it.
+// endWhenRevoked ends the stream as soon as its caller loses the right to it, or the credential expires.
 func (g *guarded) endWhenRevoked(end context.CancelCauseFunc) {
 	for {
 		changed := g.door.config.Changed()
-		if err := g.check(); err != nil {
+		if err := g.door.stillAllowed(g.session, g.method); err != nil {
 			end(err)
 			return
+		}
+		var expired <-chan time.Time
+		if !g.session.Expires.IsZero() {
+			expired = time.After(max(g.session.Expires.Sub(g.door.config.Now()), time.Second))
 		}
 		select {
 		case <-g.ctx.Done():
 			return
 		case <-changed:
+		case <-expired:
 		}
 	}
 }
@@ -87,6 +123,9 @@ func (g *guarded) SendMsg(m any) error {
 	if err := g.recheck(); err != nil {
 		return err
 	}
+	if g.session.needsFilter(g.method) && !g.session.seesRow(m) {
+		return nil
+	}
 	return g.ServerStream.SendMsg(m)
 }
 
@@ -94,16 +133,25 @@ func (g *guarded) RecvMsg(m any) error {
 	if err := g.recheck(); err != nil {
 		return err
 	}
-	err := g.ServerStream.RecvMsg(m)
-	if err == nil && g.request == nil && g.door.audited(g.method) {
+	if err := g.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	if err := g.door.enter(g.ctx, g.method, m); err != nil {
+		g.refused = true
+		return err
+	}
+	if g.request == nil && g.door.audited(g.method) {
 		// A stream may run for an hour, and the server may crash before its end is recorded.
 		g.request = m
 		g.door.record(g.ctx, g.method, targetOf(m), "started")
 	}
-	return err
+	return nil
 }
 
 func (g *guarded) recheck() error {
+	if err := context.Cause(g.ctx); err != nil {
+		return err
+	}
 	g.mu.Lock()
 	now := g.door.config.Now()
 	due := now.Sub(g.checked) >= recheckEvery
@@ -114,18 +162,5 @@ func (g *guarded) recheck() error {
 	if !due {
 		return nil
 	}
-	return g.check()
-}
-
-// check authenticates and authorises the caller again.
-func (g *guarded) check() error {
-	session := FromContext(g.ctx)
-	if session == nil {
-		return nil // A public method: enter let it in.
-	}
-	caller, err := session.check()
-	if err == nil {
-		err = g.door.authorise(caller, g.method)
-	}
-	return err
+	return g.door.stillAllowed(g.session, g.method)
 }

@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -44,19 +46,40 @@ func roleName(r provisionrv1.Role) string {
 	return "none"
 }
 
-// authorise decides whether the caller may call the method.
-func (d *Door) authorise(caller *provisionrv1.Caller, method string) error {
-	if caller == nil {
+// May reports whether a caller may call a method on a pool, or for "" without naming one. It records nothing. The method itself
+// may still refuse, as Apply does for objects that need a higher role.
+func (d *Door) May(s *Session, method, pool string) bool {
+	if d.authorise(s, method, nil) != nil {
+		return false
+	}
+	return s.RoleOn(pool) >= d.roles[method] || scopes[method] == noPool || scopes[method] == filtered && pool == ""
+}
+
+// authorise decides whether the caller may make a request. For a nil request it decides whether any could be allowed.
+func (d *Door) authorise(s *Session, method string, req any) error {
+	if s == nil {
 		return errs.New(errs.Unauthenticated, "cannot call %s: nobody was authenticated", method)
 	}
 	required, known := d.roles[method]
-	if !known {
+	switch {
+	case !known:
 		return errs.New(errs.Denied, "cannot call %s: the API has no such method", method)
-	}
-	if caller.GetRole() < required {
+	case s.RoleOn("") >= required, scopes[method] == noPool:
+		return nil
+	case len(s.grants) == 0:
 		return errs.New(errs.Denied, "cannot call %s: it needs the role %s, and %s %q has the role %s",
-			method, roleName(required), caller.GetKind(), caller.GetName(), roleName(caller.GetRole())).
+			method, roleName(required), s.Caller.GetKind(), s.Caller.GetName(), roleName(s.RoleOn(""))).
 			WithHint("ask an admin to raise the user's or the token's role")
+	case scopes[method] == wholeCluster:
+		return s.lacks(method, required, "the whole cluster")
+	case req != nil && slices.ContainsFunc(d.poolsOf(method, req), func(pool string) bool { return s.RoleOn(pool) < required }):
+		// The message is the same whether or not the target exists.
+		return s.lacks(method, required, "everything that the request names")
 	}
 	return nil
+}
+
+func (s *Session) lacks(method string, required provisionrv1.Role, where string) error {
+	return errs.New(errs.Denied, "cannot call %s: user %q needs the role %s on %s", method, s.Caller.GetName(), roleName(required), where).
+		WithHint("`provisionr whoami` lists the pools that you may use; an admin can grant more")
 }

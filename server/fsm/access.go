@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 func validRole(r provisionrv1.Role) bool {
@@ -20,7 +21,7 @@ func (a *applier) applyUser(wanted *provisionrv1.User, uid string) *errs.Error {
 	if err != nil || what == unchanged {
 		return err
 	}
-	if !validRole(wanted.GetSpec().GetRole()) {
+	if !validRole(state.HighestRole(wanted)) {
 		return errs.New(errs.Invalid, "user %s has no role", name).WithHint("a role is viewer, operator or admin")
 	}
 	if present == nil && count(a.Users(), maxObjects) >= maxObjects {
@@ -78,11 +79,16 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 	if err != nil {
 		return err
 	}
+	if wanted.GetSession() != nil {
+		if err := a.admitSession(wanted); err != nil {
+			return err
+		}
+	}
 	user := a.User(wanted.GetUser())
 	switch {
 	case user == nil:
 		return errs.New(errs.Invalid, "token %s is for user %s, who does not exist", name, clip(wanted.GetUser(), maxName))
-	case !validRole(wanted.GetRole()) || wanted.GetRole() > user.GetSpec().GetRole():
+	case !validRole(wanted.GetRole()) || wanted.GetRole() > state.HighestRole(user):
 		return errs.New(errs.Invalid, "token %s has a role that user %s does not have", name, wanted.GetUser())
 	case len(wanted.GetSecretSha256()) != 32:
 		return errs.New(errs.Invalid, "token %s has no hash of a secret", name)
@@ -92,7 +98,9 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 	token := proto.CloneOf(wanted)
 	token.Metadata = m
 	a.Put(token)
-	a.changed(created, "Token", name, "")
+	if token.GetSession() == nil {
+		a.changed(created, "Token", name, "")
+	}
 	return nil
 }
 
@@ -101,6 +109,7 @@ func (a *applier) deleteToken(name string) *errs.Error {
 	if token == nil {
 		return notFound("token", name)
 	}
+	a.deleteSessionsOf(token)
 	a.Delete(token)
 	return nil
 }

@@ -1,0 +1,73 @@
+package api
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// grantedFields are the fields of a pool's spec that a grant on the pool may change. The others reach beyond the pool: they
+// join networks, pass other pools' firewalls, claim DNS names or attach cloud identities. New fields are excluded by default.
+var grantedFields = []protoreflect.Name{
+	"size", "min_size", "keep_size", "os", "hardware", "spot", "ttl", "machine_ttl", "jobs",
+	"repositories", "packages", "downloads", "files", "variables", "users", "groups", "services", "endpoints",
+	"ntp", "firewall", "ssh", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "os_policy",
+	"transparent_huge_pages", "skip_in_containers", "safety", "verify", "mode", "rollout", "checks",
+}
+
+// withinGrants refuses objects by which the operator of single pools would gain access to anything else.
+func withinGrants(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
+	session := auth.FromContext(ctx)
+	if session.RoleOn("") >= provisionrv1.Role_ROLE_OPERATOR {
+		return nil
+	}
+	for _, o := range objects {
+		name := o.GetPool().GetMetadata().GetName()
+		if session.RoleOn(name) < provisionrv1.Role_ROLE_OPERATOR {
+			return errs.New(errs.Denied, "cannot change Pool %q: it needs the role operator", name).WithHint("`provisionr whoami` shows your roles")
+		}
+		if what := beyondPool(snapshot.Pool(name), o.GetPool()); what != "" {
+			return errs.New(errs.Denied, "cannot apply Pool %q: %s needs the role operator on the whole cluster", name, what).
+				WithHint("ask such an operator to make this change; you can then apply manifests that keep it")
+		}
+	}
+	return nil
+}
+
+// beyondPool describes the first change that a grant does not allow, or returns "".
+func beyondPool(before, after *provisionrv1.Pool) string {
+	if before == nil {
+		return "creating it"
+	}
+	// Workflows select machines by label and send them secrets.
+	if !maps.Equal(before.GetMetadata().GetLabels(), after.GetMetadata().GetLabels()) {
+		return "changing metadata.labels"
+	}
+	was, is := before.GetSpec().ProtoReflect(), after.GetSpec().ProtoReflect()
+	fields := is.Descriptor().Fields()
+	for i := range fields.Len() {
+		f := fields.Get(i)
+		if !slices.Contains(grantedFields, f.Name()) && (was.Has(f) != is.Has(f) || !was.Get(f).Equal(is.Get(f))) {
+			return "changing spec." + f.JSONName()
+		}
+	}
+	known := secretsInFiles(before)
+	for _, secret := range secretsInFiles(after) {
+		if !slices.Contains(known, secret) {
+			return "using the secret " + secret
+		}
+	}
+	return ""
+}
+
+// secretsInFiles returns the secrets that a pool's machines receive, which excludes any that only the servers use.
+func secretsInFiles(p *provisionrv1.Pool) []string {
+	return state.SecretsOf(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: p.GetSpec().GetFiles()}})
+}

@@ -1,0 +1,248 @@
+package api
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/dynamicpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+// What a role on single pools is good for. Every other method, including any new one, must refuse it.
+var (
+	methodsForAnyPool = strings.Fields(`GetCluster GetSession EndSession ListPools ListRollouts`)
+	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks
+		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions
+		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine
+		Exec UpgradeAgents ListEvents WatchEvents Watch`)
+)
+
+// newTenants returns a cluster with the pools web and payroll, and the user team, who operates web.
+func newTenants(t *testing.T) *cluster {
+	c := newCluster(t)
+	for _, name := range []string{"web", "payroll"} {
+		c.commit(c.poolWith(name, ""))
+		c.running(name, 1)
+	}
+	c.userWith("team", "grants: [{pool: web, role: operator}], oidc: {groups: [web]}")
+	return c
+}
+
+func (c *cluster) objectWith(kind, name, fields string) *provisionrv1.Object {
+	c.t.Helper()
+	objects, err := spec.Parse("test", fmt.Appendf(nil, "{apiVersion: provisionr/v1, kind: %s, metadata: {name: %s}, spec: {%s}}", kind, name, fields))
+	c.ok(err)
+	spec.Default(objects[0])
+	return objects[0]
+}
+
+func (c *cluster) poolWith(name, fields string) *provisionrv1.Object {
+	return c.objectWith("Pool", name, "size: 2, os: {distribution: debian, release: '12'}, "+fields)
+}
+
+func (c *cluster) userWith(name, fields string) *tls.Certificate {
+	c.commit(c.objectWith("User", name, fields))
+	return c.cert(pki.User, name)
+}
+
+// bearing commits a token and returns a context that sends it.
+func (c *cluster) bearing(token *provisionrv1.Token) context.Context {
+	var secret string
+	token = proto.CloneOf(token)
+	token.Metadata = &provisionrv1.Metadata{Name: newID()}
+	secret, token.SecretSha256 = auth.NewToken(token.Metadata.Name)
+	c.commit(object(token))
+	return metadata.AppendToOutgoingContext(c.t.Context(), "authorization", "Bearer "+secret)
+}
+
+// callAbout calls any method with a request about a pool or its first machine, and returns how access control answered.
+func callAbout(ctx context.Context, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, name string) errs.Kind {
+	req, fields := dynamicpb.NewMessage(m.Input()), m.Input().Fields()
+	values := map[protoreflect.Name]string{"pool": name, "name": name, "selector": "pool/" + name}
+	if m.Parent().Name() == "MachineService" {
+		values["name"] += "-1"
+	}
+	for field, value := range values {
+		if f := fields.ByName(field); f != nil {
+			req.Set(f, protoreflect.ValueOfString(value))
+		}
+	}
+	if f := fields.ByName("objects"); f != nil {
+		req.Mutable(f).List().Append(protoreflect.ValueOfMessage(pool(name, 2).ProtoReflect()))
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()))
+	if err == nil {
+		_ = stream.SendMsg(req) // RecvMsg reports the reason.
+		err = stream.RecvMsg(dynamicpb.NewMessage(m.Output()))
+	}
+	if kind := errs.KindOf(errs.FromRPC(err)); kind == errs.Denied || kind == errs.Unauthenticated {
+		return kind
+	}
+	return ""
+}
+
+func TestEveryMethodWithEveryCaller(t *testing.T) {
+	c := newTenants(t)
+	// Most handlers stop at their first read, so that allowed calls neither block nor change much.
+	c.behind = errs.New(errs.Unavailable, "no leader")
+	past, future := timestamppb.New(time.Now().Add(-time.Hour)), timestamppb.New(time.Now().Add(time.Hour))
+	callers := []struct {
+		name  string
+		cert  *tls.Certificate
+		token *provisionrv1.Token
+		// A caller is always refused, or has these roles.
+		refused      errs.Kind
+		cluster, web provisionrv1.Role
+	}{
+		{name: "nobody", refused: errs.Unauthenticated},
+		{name: "expired token", token: &provisionrv1.Token{User: "root", Role: admin, Expires: past}, refused: errs.Unauthenticated},
+		{name: "agent", cert: c.cert(pki.Agent, "m-1"), refused: errs.Denied},
+		{name: "former server", cert: c.cert(pki.Server, "z"), refused: errs.Denied},
+		{name: "disabled user", cert: c.userWith("off", "role: admin, disabled: true"), refused: errs.Denied},
+		{name: "pool viewer", cert: c.userWith("guest", "grants: [{pool: web, role: viewer}]"), web: viewer},
+		{name: "pool operator", cert: c.cert(pki.User, "team"), web: operator},
+		{name: "pool operator's viewer token", token: &provisionrv1.Token{User: "team", Role: viewer}, web: viewer},
+		{name: "token for more pools than its user has", token: &provisionrv1.Token{User: "team", Role: operator, Pools: []string{"web", "payroll"}}, web: operator},
+		{name: "OIDC session", token: &provisionrv1.Token{User: "team", Role: operator, Expires: future, Session: &provisionrv1.SessionOrigin{Claim: "group:web"}}, web: operator},
+		{name: "admin's pool token", token: &provisionrv1.Token{User: "root", Role: admin, Pools: []string{"web"}}, web: operator},
+		{name: "admin's viewer token", token: &provisionrv1.Token{User: "root", Role: viewer}, cluster: viewer},
+		{name: "viewer", cert: c.userWith("viewer", "role: viewer"), cluster: viewer},
+		{name: "viewer with a grant", cert: c.userWith("dev", "role: viewer, grants: [{pool: web, role: operator}]"), cluster: viewer, web: operator},
+		{name: "operator", cert: c.userWith("operator", "role: operator"), cluster: operator},
+		{name: "admin", cert: c.userWith("root", "role: admin"), cluster: admin},
+		{name: "server", cert: c.cert(pki.Server, "a"), cluster: admin},
+	}
+	for _, caller := range callers {
+		conn, ctx := c.dial(caller.cert), t.Context()
+		targets := []string{"web", "payroll", ""}
+		if caller.refused != "" {
+			targets = targets[:1] // More would reach the rate limit for failed authentications.
+		}
+		for m := range everyMethod {
+			required := proto.GetExtension(m.Options(), provisionrv1.E_RequiredRole).(provisionrv1.Role)
+			for _, target := range targets {
+				role, want := caller.cluster, caller.refused
+				if grantApplies(string(m.Name()), target) {
+					role = max(role, caller.web)
+				}
+				if want == "" && role < required {
+					want = errs.Denied
+				}
+				if caller.token != nil {
+					ctx = c.bearing(caller.token) // A new one, because EndSession deletes it.
+				}
+				if got := callAbout(ctx, conn, m, target); got != want {
+					t.Errorf("%s calls %s about %q: refusal %q, want %q", caller.name, m.Name(), target, got, want)
+				}
+			}
+		}
+	}
+}
+
+func everyMethod(yield func(protoreflect.MethodDescriptor) bool) {
+	services := provisionrv1.File_provisionr_v1_services_proto.Services()
+	for i := range services.Len() {
+		for j := range services.Get(i).Methods().Len() {
+			if !yield(services.Get(i).Methods().Get(j)) {
+				return
+			}
+		}
+	}
+}
+
+func grantApplies(method, target string) bool {
+	return slices.Contains(methodsForAnyPool, method) || target == "web" && slices.Contains(methodsForOwnPool, method) ||
+		target == "" && slices.Contains([]string{"ListMachines", "ListEvents", "WatchEvents", "Watch"}, method)
+}
+
+func TestListsShowOnlyGrantedPools(t *testing.T) {
+	c := newTenants(t)
+	client := c.web(c.cert(pki.User, "team"))
+	for _, path := range []string{"/v1/pools", "/v1/pools?pageSize=1", "/v1/machines", "/v1/rollouts", "/v1/events", "/v1/events?limit=1"} {
+		if code, body := c.request(client, http.MethodGet, path, ""); code != http.StatusOK || !strings.Contains(string(body), `"web"`) || strings.Contains(string(body), "payroll") {
+			t.Errorf("%s: %d %s", path, code, body)
+		}
+	}
+	if code, body := c.request(client, http.MethodGet, "/rundeck/nodes", ""); code != http.StatusForbidden {
+		t.Errorf("Rundeck nodes: %d %s", code, body)
+	}
+	for _, selector := range []string{"all", "payroll-1", "pool/web,payroll", "pool/"} {
+		if code, body := c.request(client, http.MethodPost, "/v1/machines:exec", `{"command": ["id"], "selector": "`+selector+`"}`); code != http.StatusForbidden {
+			t.Errorf("exec on %s: %d %s", selector, code, body)
+		}
+	}
+}
+
+func TestWatchShowsOnlyGrantedPoolsAndEndsWithTheGrant(t *testing.T) {
+	c := newTenants(t)
+	stream, err := provisionrv1.NewWatchServiceClient(c.dial(c.cert(pki.User, "team"))).Watch(t.Context(),
+		&provisionrv1.WatchRequest{Kinds: []string{"pools", "machines", "slots", "events", "members"}})
+	c.ok(err)
+	rows := 0
+	for r, err := stream.Recv(); r.GetBookmark() == nil; r, err = stream.Recv() {
+		c.ok(err)
+		if rows++; !strings.Contains(r.String(), `"web"`) {
+			t.Errorf("sent %v", r)
+		}
+	}
+	c.userWith("team", "grants: [{pool: other, role: operator}]")
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if rows < 4 || !errs.Is(errs.FromRPC(err), errs.Denied) {
+		t.Errorf("%d rows, then %v", rows, err)
+	}
+}
+
+func TestGrantDoesNotReachBeyondItsPool(t *testing.T) {
+	c := newTenants(t)
+	for _, name := range []string{"own", "foreign"} {
+		_, err := provisionrv1.NewSecretServiceClient(c.as(admin)).PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: name, Value: []byte("x")})
+		c.ok(err)
+	}
+	c.commit(c.poolWith("web", "files: [{path: /etc/a, secret: own}]"))
+	manifests := provisionrv1.NewManifestServiceClient(c.dial(c.userWith("team", "grants: [{pool: web, role: operator}, {pool: new, role: operator}]")))
+	for want, o := range map[string]*provisionrv1.Object{
+		"the secret foreign": c.poolWith("web", "files: [{path: /etc/a, secret: foreign}]"),
+		"using the secret":   c.poolWith("web", `files: [{path: /etc/a, template: '{{ secret "foreign" }}'}]`),
+		"spec.roles":         c.poolWith("web", "roles: [payroll-client]"),
+		"spec.aliases":       c.poolWith("web", "aliases: [login]"),
+		"metadata.labels":    c.poolWith("web, labels: {tier: payroll}", ""),
+		"creating it":        c.poolWith("new", ""),
+		"the request names":  c.objectWith("User", "web", "role: admin"),
+	} {
+		_, planned := manifests.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
+		_, applied := manifests.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+		if !errs.Is(errs.FromRPC(planned), errs.Denied) || !errs.Is(errs.FromRPC(applied), errs.Denied) || !strings.Contains(applied.Error(), want) {
+			t.Errorf("%s: plan: %v; apply: %v", want, planned, applied)
+		}
+	}
+	_, err := manifests.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{c.poolWith("web", "timezone: UTC, files: [{path: /etc/b, secret: own}]")}})
+	c.ok(err)
+}
+
+func TestPlanNamesLostAccess(t *testing.T) {
+	c := newTenants(t)
+	got := userLosses(c.store.Read().User("team"), c.objectWith("User", "team", "role: viewer").GetUser())
+	if want := []string{"user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`}; !slices.Equal(got, want) {
+		t.Errorf("losses %q", got)
+	}
+}

@@ -1,0 +1,46 @@
+package auth
+
+import (
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Claims lists a user's spec.oidc in the form that [Admits] takes.
+func Claims(user *provisionrv1.User) (claims []string) {
+	add := func(kind string, values []string) {
+		for _, value := range values {
+			claims = append(claims, kind+":"+value)
+		}
+	}
+	match := user.GetSpec().GetOidc()
+	add("subject", match.GetSubjects())
+	add("email", match.GetEmails())
+	add("group", match.GetGroups())
+	return claims
+}
+
+// Admits reports whether a user's spec.oidc lists a claim, which is subject:VALUE, email:VALUE or group:VALUE.
+func Admits(user *provisionrv1.User, claim string) bool {
+	match := user.GetSpec().GetOidc()
+	switch kind, value, _ := strings.Cut(claim, ":"); kind {
+	case "subject":
+		return slices.Contains(match.GetSubjects(), value)
+	case "email":
+		return slices.ContainsFunc(match.GetEmails(), func(email string) bool { return lowerASCII(email) == lowerASCII(value) })
+	case "group":
+		return slices.Contains(match.GetGroups(), value)
+	}
+	return false
+}
+
+// lowerASCII avoids Unicode case folding, under which different addresses are equal: the Kelvin sign folds to k.
+func lowerASCII(s string) string {
+	return strings.Map(func(r rune) rune {
+		if 'A' <= r && r <= 'Z' {
+			return r - 'A' + 'a'
+		}
+		return r
+	}, s)
+}

@@ -1,0 +1,70 @@
+package auth
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// signedIn returns the context of a viewer's call with the token t, which lasts an hour.
+func signedIn(t *testing.T, d *Door, r *records) context.Context {
+	r.user("ann", viewer)
+	s, err := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return NewContext(t.Context(), s)
+}
+
+func TestIdleStreamEndsAtExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		<-time.After(time.Until(now))
+		d, r, _ := newDoor(t)
+		d.config.Now, d.config.Changed = time.Now, func() <-chan struct{} { return nil }
+		info := &grpc.StreamServerInfo{FullMethod: provisionrv1.WatchService_Watch_FullMethodName}
+		err := d.Stream(nil, fakeStream{ctx: signedIn(t, d, r)}, info, func(_ any, ss grpc.ServerStream) error {
+			<-ss.Context().Done()
+			return nil
+		})
+		if !errs.Is(err, errs.Unauthenticated) || time.Since(now) != time.Hour {
+			t.Errorf("after %s: %v", time.Since(now), err)
+		}
+	})
+}
+
+func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
+	d, r, _ := newDoor(t)
+	info := &grpc.UnaryServerInfo{FullMethod: provisionrv1.PoolService_ListPools_FullMethodName}
+	resp, err := d.Unary(signedIn(t, d, r), &provisionrv1.ListPoolsRequest{Index: 1}, info, func(context.Context, any) (any, error) {
+		delete(r.tokens, "t")
+		return &provisionrv1.ListPoolsResponse{}, nil
+	})
+	if resp != nil || !errs.Is(err, errs.Unauthenticated) {
+		t.Errorf("%v, %v", resp, err)
+	}
+}
+
+func TestMay(t *testing.T) {
+	d, _, _ := newDoor(t)
+	s := &Session{grants: map[string]provisionrv1.Role{"web": operator, "db": viewer}}
+	for _, test := range []struct {
+		method, pool string
+		want         bool
+	}{
+		{provisionrv1.PoolService_ScalePool_FullMethodName, "web", true},
+		{provisionrv1.PoolService_ScalePool_FullMethodName, "db", false},
+		{provisionrv1.PoolService_ListPools_FullMethodName, "", true},
+		{provisionrv1.RolloutService_PauseRollout_FullMethodName, "", false},
+		{provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "web", false},
+	} {
+		if d.May(s, test.method, test.pool) != test.want || d.May(nil, test.method, test.pool) {
+			t.Errorf("%+v", test)
+		}
+	}
+}

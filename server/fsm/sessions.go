@@ -1,0 +1,53 @@
+package fsm
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// maxSessions leaves half of the token table to API tokens. Further sign-ins are refused.
+	maxSessions = maxObjects / 2
+	// maxSessionsPerOrigin bounds the sessions of one person or token. A further sign-in ends the one that expires first.
+	maxSessionsPerOrigin = 64
+)
+
+// admitSession checks the origin of a new session, and makes room for it by deleting expired and surplus sessions.
+func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
+	if parent := wanted.GetSession().GetToken(); parent != "" && a.Token(parent).GetUser() != wanted.GetUser() {
+		return errs.New(errs.Unauthenticated, "cannot sign in: token %s was deleted", clip(parent, maxName))
+	}
+	var others int
+	var own []*provisionrv1.Token
+	for _, t := range slices.Collect(a.Tokens()) {
+		switch {
+		case t.GetSession() == nil:
+		case t.GetExpires().AsTime().Before(a.now.AsTime()):
+			a.Delete(t)
+		case proto.Equal(t.GetSession(), wanted.GetSession()):
+			own = append(own, t)
+		default:
+			others++
+		}
+	}
+	switch {
+	case len(own) >= maxSessionsPerOrigin:
+		a.Delete(slices.MinFunc(own, func(x, y *provisionrv1.Token) int { return x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()) }))
+	case others+len(own) >= maxSessions:
+		return full("sessions")
+	}
+	return nil
+}
+
+// deleteSessionsOf ends the sessions that were created from a token.
+func (a *applier) deleteSessionsOf(token *provisionrv1.Token) {
+	for _, t := range slices.Collect(a.TokensOf(token.GetUser())) {
+		if t.GetSession().GetToken() == token.GetMetadata().GetName() {
+			a.Delete(t)
+		}
+	}
+}
