@@ -23,6 +23,7 @@ func newToken(o *options) *cobra.Command {
 	var (
 		user, role string
 		ttl        time.Duration
+		pools      []string
 		list       output
 	)
 	create := &cobra.Command{
@@ -30,12 +31,19 @@ func newToken(o *options) *cobra.Command {
 		Short: "Create an API token",
 		Long:  "Create a token that lets its bearer act as a user. The token is printed once and cannot be retrieved later.",
 		Args:  cobra.ExactArgs(1),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			// An unset shell variable must not produce a token for all pools.
+			if cmd.Flags().Changed("pool") && len(pools) == 0 {
+				return errs.New(errs.Invalid, "--pool is empty").WithHint("name a pool, or omit the flag")
+			}
+			return nil
+		},
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			r, err := roleNamed(role)
 			if err != nil {
 				return err
 			}
-			request := &provisionrv1.CreateTokenRequest{Name: args[0], User: user, Role: r}
+			request := &provisionrv1.CreateTokenRequest{Name: args[0], User: user, Role: r, Pools: pools}
 			if ttl > 0 {
 				request.Ttl = durationpb.New(ttl)
 			}
@@ -43,12 +51,17 @@ func newToken(o *options) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(made.GetToken().GetPools()) != len(pools) {
+				return errs.New(errs.Unsupported, "cannot restrict the token to pools: the server is too old, so its secret is not shown").
+					WithHint("run `provisionr token delete %s`, and upgrade the servers", args[0])
+			}
 			fmt.Fprintln(o.streams.Out, made.Secret)
 			return nil
 		}),
 	}
 	create.Flags().StringVar(&user, "user", "", "user to act as (default: yourself)")
 	create.Flags().StringVar(&role, "role", "viewer", "viewer, operator or admin; cannot exceed the user's role")
+	create.Flags().StringSliceVar(&pools, "pool", nil, "restrict the token to these pools")
 	create.Flags().DurationVar(&ttl, "ttl", 0, "token lifetime (default: 90 days)")
 	all := &cobra.Command{
 		Use:   "list",

@@ -12,7 +12,8 @@ import (
 )
 
 func newAudit(o *options) *cobra.Command {
-	return group("audit", "Show the audit trail, or compare the records with the providers", newAuditCloud(o), newAuditTrail(o))
+	return group("audit", "Search, export and verify the audit trail, or compare the records with the providers",
+		newAuditCloud(o), newAuditTrail(o), newAuditExport(o), newAuditVerify(o))
 }
 
 func newAuditCloud(o *options) *cobra.Command {

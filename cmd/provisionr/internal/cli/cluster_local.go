@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -73,9 +72,9 @@ func newLogLevel(o *options) *cobra.Command {
 
 func newAuditTrail(o *options) *cobra.Command {
 	var (
-		f       output
-		since   time.Duration
-		request provisionrv1.ListAuditRecordsRequest
+		f            output
+		since, until time.Duration
+		request      provisionrv1.ListAuditRecordsRequest
 	)
 	cmd := &cobra.Command{
 		Use:   "trail [SERVER...]",
@@ -85,9 +84,7 @@ func newAuditTrail(o *options) *cobra.Command {
 Each server records the calls that it answers. This command merges the records of the named servers, or of all servers. If a
 server cannot be reached, it prints the records of the others and exits with code 1.`,
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if since > 0 {
-				request.Since = timestamppb.New(time.Now().Add(-since))
-			}
+			request.Since, request.Until = timeAgo(since), timeAgo(until)
 			var records []*provisionrv1.AuditRecord
 			err := c.eachServer(ctx, args, func(_ string, server provisionrv1.ClusterServiceClient) error {
 				r, err := server.ListAuditRecords(ctx, &request)
@@ -104,7 +101,11 @@ server cannot be reached, it prints the records of the others and exits with cod
 		}),
 	}
 	cmd.Flags().DurationVar(&since, "since", 0, "only calls within this time, such as 24h")
-	cmd.Flags().StringVar(&request.User, "user", "", "only calls by this user")
+	cmd.Flags().StringVar(&request.User, "user", "", "only calls by this user or person")
+	cmd.Flags().DurationVar(&until, "until", 0, "only calls older than this")
+	cmd.Flags().StringVar(&request.Method, "method", "", "only calls whose method contains this text, such as delete")
+	cmd.Flags().StringVar(&request.Outcome, "outcome", "", "only calls with this outcome, such as ok or denied")
+	cmd.Flags().StringVar(&request.Text, "text", "", "only calls whose target, credential or address contains this text")
 	cmd.Flags().Uint32Var(&request.Limit, "limit", 100, "number of records to show, at most 10000")
 	f.register(cmd, "table", "wide", "json", "yaml")
 	return cmd
@@ -114,7 +115,7 @@ func auditRecordView() view {
 	return view{kind: "audit record", wide: 5,
 		header: []string{"TIME", "CALLER", "METHOD", "OUTCOME", "TARGET", "CREDENTIAL", "FROM", "SERVER"},
 		row: rowOf(func(r *provisionrv1.AuditRecord) []any {
-			return []any{r.GetTime().AsTime().Local().Format(time.DateTime), orDash(r.GetCaller().GetName()), path.Base(orDash(r.GetMethod())),
+			return []any{r.GetTime().AsTime().Local().Format(time.DateTime), userText(r.GetCaller().GetName(), r.GetPerson()), path.Base(orDash(r.GetMethod())),
 				r.GetOutcome(), orDash(short(r.GetTarget(), 100)), orDash(r.GetCredential()), orDash(r.GetRemote()), r.GetServer()}
 		})}
 }

@@ -177,7 +177,7 @@ func userView() view {
 			if u.GetSpec().GetDisabled() {
 				state = cell{"disabled", red}
 			}
-			return []any{u.GetMetadata().GetName(), enumText(u.GetSpec().GetRole()), state, age(u.GetMetadata().GetCreated())}
+			return []any{u.GetMetadata().GetName(), rolesText(u.GetSpec().GetRole(), u.GetSpec().GetGrants()), state, age(u.GetMetadata().GetCreated())}
 		})}
 }
 
@@ -194,6 +194,6 @@ func tokenView() view {
 			if t.GetExpires() != nil {
 				expires = t.GetExpires().AsTime().Local().Format("2006-01-02 15:04")
 			}
-			return []any{t.GetMetadata().GetName(), t.GetUser(), enumText(t.GetRole()), age(t.GetMetadata().GetCreated()), expires}
+			return []any{t.GetMetadata().GetName(), userText(t.GetUser(), t.GetSession().GetPerson()), tokenRolesText(t), age(t.GetMetadata().GetCreated()), expires}
 		})}
 }

@@ -61,7 +61,7 @@ firewall, services, forward and reverse DNS) and proves that they do.
 	} {
 		add(root, "main", c(o))
 	}
-	for _, c := range []func(*options) *cobra.Command{newCluster, newVPN, newSecret, newToken, newUser, newContext} {
+	for _, c := range []func(*options) *cobra.Command{newCluster, newVPN, newSecret, newToken, newUser, newLogin, newLogout, newWhoami, newContext} {
 		add(root, "cluster", c(o))
 	}
 	for _, c := range more {

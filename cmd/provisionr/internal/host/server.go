@@ -39,6 +39,7 @@ type serverFlags struct {
 	nonVoting, holdFeatureLevel                   bool
 	removeDeadAfter                               time.Duration
 	backup                                        backup.Config
+	access                                        accessFlags
 	logLevel                                      string
 }
 
@@ -126,6 +127,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.IntVar(&f.backup.Keep, "backup-keep", 168, "number of this server's backups to keep")
 	flags.IntVar(&f.auditDays, "audit-days", server.DefaultAuditDays, "number of days to keep the audit trail")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	f.access.register(flags)
 	return cmd
 }
 
@@ -157,6 +159,9 @@ func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
 	}
 	if err := level.UnmarshalText([]byte(cmp.Or(f.logLevel, "info"))); err != nil {
 		return c, errs.New(errs.Invalid, "--log-level: %q is not a log level", f.logLevel).WithHint("use debug, info, warn or error")
+	}
+	if err := f.access.apply(&c); err != nil {
+		return c, err
 	}
 	if f.backup.Destination != "" || len(f.backup.Recipients) > 0 {
 		c.Backup = &f.backup

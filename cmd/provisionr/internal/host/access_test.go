@@ -1,0 +1,103 @@
+package host
+
+import (
+	"bufio"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/server/signin/issuertest"
+)
+
+const twoTeams = `
+{apiVersion: provisionr/v1, kind: Provider, metadata: {name: local}, spec: {sim: {owner: s1, latency: 1ms, boot: 1ms, consistency: 1ms}}}
+---
+{apiVersion: provisionr/v1, kind: Network, metadata: {name: local}, spec: {provider: local, cidr: 127.94.7.0/24, managed: true}}
+---
+{apiVersion: provisionr/v1, kind: User, metadata: {name: team}, spec: {grants: [{pool: web, role: operator}], oidc: {groups: [web]}}}
+---
+{apiVersion: provisionr/v1, kind: Pool, metadata: {name: payroll}, spec: {size: 0, os: {distribution: debian, release: "12"}}}
+---
+` + teamPool
+
+const teamPool = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web}, spec: {size: 0, os: {distribution: debian, release: "12"}}}`
+
+// refusesWith runs a command that must fail with a message.
+func (s *site) refusesWith(command, message string) {
+	s.Helper()
+	if out, err := s.command(strings.Fields(command)...).CombinedOutput(); err == nil || !strings.Contains(string(out), message) {
+		s.Errorf("provisionr %s: %v\n%s", command, err, out)
+	}
+}
+
+// shutDown stops a server gracefully, so that it removes the directories of its simulated machines.
+func (s *site) shutDown(name string) {
+	_ = s.servers[name].Process.Signal(os.Interrupt)
+	for range s.servers[name].said {
+	}
+}
+
+// login runs `provisionr login` for the context sso and acts as its browser.
+func (s *site) login(issuer *issuertest.Issuer, person string, flags ...string) {
+	s.Helper()
+	cmd := s.command(append([]string{"login", "--context", "sso", "--port", "0", "--no-browser"}, flags...)...)
+	pipe, err := cmd.StderrPipe()
+	if err != nil || cmd.Start() != nil {
+		s.Fatal("cannot start login", err)
+	}
+	messages := bufio.NewReader(pipe)
+	line, _ := messages.ReadString('\n')
+	page, ok := strings.CutPrefix(strings.TrimSpace(line), "Sign in at ")
+	if !ok {
+		s.Fatal(line)
+	}
+	resp, err := http.Get(issuer.SignIn(s, page, person).String())
+	if err != nil {
+		s.Fatal(err)
+	}
+	resp.Body.Close()
+	if rest, _ := io.ReadAll(messages); cmd.Wait() != nil {
+		s.Fatalf("login: %s", rest)
+	}
+}
+
+// TestTeamSignsInAndOperatesItsPool follows docs/access.md with a real issuer.
+func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
+	s, issuer := newSite(t), issuertest.Start(t)
+	s.add("s1", "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
+	defer s.shutDown("s1")
+	s.run(twoTeams, "apply", "--yes", "-f", "-")
+	s.refusesWith("login", "already has a certificate")
+
+	s.login(issuer, "bob+web", "--server", "127.0.0.1:"+s.servers["s1"].flags[1], "--ca", s.data("s1/admin/ca.pem"))
+	s.shows("whoami --context sso", `team +bob@example.com +web=operator +token session-`)
+	s.shows("get pools --context sso", `^NAME.*\nweb .*\n$`)
+	s.run(strings.Replace(teamPool, "size: 0", "size: 1", 1), "apply", "--context", "sso", "--yes", "-f", "-")
+	for _, command := range []string{"describe pool web", "describe machine web-1", "verify", "events", "rollout status web", "scale web 2"} {
+		s.run("", strings.Fields(command+" --context sso")...)
+	}
+	s.refusesWith("rollout pause payroll --context sso", "needs the role operator")
+	s.shows("audit trail --user bob@example.com --outcome denied --text payroll", `team/bob@example.com +\w+ +denied +pool=payroll`)
+
+	s.shows("logout --context sso", "signed out")
+	s.refusesWith("whoami --context sso", "provisionr login")
+	s.login(issuer, "bob+web")
+	s.shows("token create ci --user team --role operator --pool web", "^pvr_ci_")
+	s.refusesWith("token create ci2 --user team --pool payroll", "lacks the role viewer on pool payroll")
+	s.shows("token list", `ci +team +web=operator .*\nsession-\w+ +team/bob@example.com`)
+}
+
+func TestAuditExportShowsTampering(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(someone, "apply", "--yes", "-f", "-")
+	_, head, _ := strings.Cut(s.run("", "audit", "verify"), "head ")
+	s.shows("audit verify s1 --head "+head, "s1: intact")
+	forged := strings.Replace(s.run("", "audit", "export", "s1"), "user/ann", "user/bob", 1)
+	if err := os.WriteFile(s.data("export"), []byte(forged), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.refusesWith("audit verify -f "+s.data("export"), "broken before line 2")
+}
