@@ -152,7 +152,7 @@ func (s *Server) bootHandler() (http.Handler, error) {
 
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	loop, err := reconcile.New(reconcile.Config{
-		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca,
+		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca, OpenSecret: s.ca.OpenSecret,
 		Agents: s.fleet, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {

@@ -56,7 +56,7 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 		all.Go(func() { examined.Outcomes[i] = x.runWithRetries(ctx, address, c) })
 	}
 	if len(e.GetLast()) > 0 {
-		all.Go(func() { examined.Last, _ = x.command(ctx, e.GetLast(), timeout, "") })
+		all.Go(func() { examined.Last, _, _ = x.command(ctx, e.GetLast(), timeout, "") })
 	}
 	all.Wait()
 	if err := ctx.Err(); err != nil {
@@ -69,8 +69,8 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv1.Check) *agentv1.CheckOutcome {
 	outcome := &agentv1.CheckOutcome{Name: c.GetName()}
 	for attempt := uint32(0); ; attempt++ {
-		holds, found := x.runOnce(ctx, address, c)
-		outcome.Holds, outcome.Found = holds, text.Clip(found, maxFound)
+		holds, found, exit := x.runOnce(ctx, address, c)
+		outcome.Holds, outcome.Found, outcome.Exit = holds, text.Clip(found, maxFound), int32(exit)
 		if holds || attempt >= c.GetRetries() {
 			return outcome
 		}
@@ -83,7 +83,7 @@ func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv
 }
 
 // runOnce makes one attempt.
-func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string) {
+func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string, exit int) {
 	within := timeout
 	if d := c.GetTimeout().AsDuration(); d > 0 {
 		within = d
@@ -101,32 +101,32 @@ func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check
 	case c.GetDns() != "":
 		holds, found = x.dns(ctx, c.GetDns(), c.GetExpect())
 	default:
-		return false, "this agent does not support the check: it is older than the server"
+		return false, "this agent does not support the check: it is older than the server", 0
 	}
 	if !holds && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		found = fmt.Sprintf("no answer within %s", within)
 	}
-	return holds, found
+	return holds, found, 0
 }
 
 // command runs a program. It holds if that ends with 0 and has said what is expected.
-func (x *Examiner) command(ctx context.Context, command []string, within time.Duration, expect string) (holds bool, found string) {
+func (x *Examiner) command(ctx context.Context, command []string, within time.Duration, expect string) (holds bool, found string, exit int) {
 	r, err := x.host.Commands.Run(ctx, host.Command{Path: command[0], Args: command[1:], Timeout: within})
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return false, fmt.Sprintf("%s did not end within %s", command[0], within)
+		return false, fmt.Sprintf("%s did not end within %s", command[0], within), 0
 	case err != nil:
-		return false, err.Error()
+		return false, err.Error(), 0
 	}
 	said := text.LastLine(string(r.Stdout))
 	if r.Exit != 0 {
 		if complaint := text.LastLine(string(r.Stderr)); complaint != "" {
 			said = complaint
 		}
-		return false, strings.TrimSuffix(fmt.Sprintf("exit %d: %s", r.Exit, said), ": ")
+		return false, strings.TrimSuffix(fmt.Sprintf("exit %d: %s", r.Exit, said), ": "), r.Exit
 	}
 	if said == "" {
 		said = "exit 0"
 	}
-	return strings.Contains(string(r.Stdout), expect), said
+	return strings.Contains(string(r.Stdout), expect), said, 0
 }

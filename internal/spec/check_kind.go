@@ -21,6 +21,8 @@ type kindRules struct {
 	network networkRule
 	// sharedKernel says that its machines are containers of one host.
 	sharedKernel bool
+	// adopted says that it cannot create machines.
+	adopted bool
 }
 
 type networkRule int
@@ -41,7 +43,7 @@ func rulesOf(kind string) (kindRules, bool) {
 	all := []string{"zones", "group", "publicAddress", "ipv6", "keyPair", "identity", "publicNetwork", "spread", "firewallGroups", "publicAddresses", "metadataHops"}
 	r, ok := map[string]kindRules{
 		"local":  {network: hostNetwork, sharedKernel: true},
-		"static": {network: foreignNetwork},
+		"static": {network: foreignNetwork, adopted: true},
 		"qemu":   {images: []string{"url"}, disks: true, network: hostNetwork},
 		"aws": {images: []string{"id", "parameter", "name"}, types: true, disks: true, spot: true,
 			placement: []string{"zones", "group", "publicAddress", "ipv6", "keyPair", "identity", "spread", "firewallGroups", "publicAddresses", "metadataHops"}},
@@ -99,6 +101,15 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 	}
 	if h.GetRootDisk() != nil && !rules.disks {
 		no("spec.hardware.rootDisk", "root disk options")
+	}
+	if rules.adopted && spec.GetMachineTtl() != nil {
+		no("spec.machineTtl", "automatic replacement")
+	}
+	if rules.adopted && len(spec.GetJobs().GetDone()) > 0 {
+		no("spec.jobs.done", "automatic replacement")
+	}
+	if rules.adopted && spec.GetScaling() != nil {
+		no("spec.scaling", "automatic scaling")
 	}
 	if spec.GetSpot() != nil && !rules.spot {
 		no("spec.spot", "spot capacity")

@@ -26,15 +26,15 @@ func Assumptions() []string {
 
 func checkPool(d *document, p *provisionrv1.Pool) {
 	spec, name := p.GetSpec(), p.GetMetadata().GetName()
-	if longest := len(slotName(name, max(spec.GetSize(), 1))); longest > 63 {
+	if last := slotName(name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {
 		d.complain("metadata.name", "use a shorter name: a DNS label has at most 63 characters",
-			"is too long: machine %s would have a name of %d characters", slotName(name, max(spec.GetSize(), 1)), longest)
+			"is too long: machine %s would have a name of %d characters", last, len(last))
 	}
 	if spec == nil {
 		return
 	}
 	if spec.MinSize != nil && spec.GetMinSize() > maxSize(spec) {
-		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), spec.Size)
+		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), maxSize(spec))
 	}
 	if spec.Extends != "" {
 		d.complain("spec.extends", "name a pool that comes earlier in the same file", "cannot inherit from %s", show(spec.Extends))
@@ -81,6 +81,8 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 			d.complain("spec.verify.hadoopConfig", "add profiles: [hadoop]", "requires the hadoop profile")
 		}
 	}
+	checkJobs(d, spec.Jobs)
+	checkScaling(d, name, spec)
 	for i, a := range spec.GetVerify().GetUnprovable() {
 		if !slices.Contains(Assumptions(), a) {
 			hint := near(a, Assumptions())
@@ -97,6 +99,9 @@ const maxPoolSize = 10000
 
 // maxSize returns the largest size that the manifest allows. A manifest without a size imposes no limit of its own.
 func maxSize(s *provisionrv1.PoolSpec) uint32 {
+	if s.GetScaling() != nil {
+		return s.GetScaling().GetMax()
+	}
 	if s.GetKeepSize() {
 		return maxPoolSize
 	}

@@ -87,6 +87,7 @@ func (s *set) references(d *document) {
 				refer("Pool", name, at("spec.files", i)+".template")
 			}
 		}
+		refer("Pool", spec.GetScaling().GetDemand().GetPool(), "spec.scaling.demand.pool")
 		firewallEnds(spec.GetFirewall(), func(end, path string) {
 			kind, name, _ := strings.Cut(end, ":")
 			switch kind {

@@ -131,6 +131,7 @@ func defaultPool(s *provisionrv1.PoolSpec) {
 	}
 	defaultSystem(s)
 	defaultRollout(s)
+	defaultFleet(s)
 	s.Safety = orNew(s.Safety)
 	s.Safety.SilentAfter = orDuration(s.Safety.SilentAfter, 120*time.Second)
 	s.Safety.BootDeadline = orDuration(s.Safety.BootDeadline, 600*time.Second)
@@ -163,6 +164,20 @@ func defaultRollout(s *provisionrv1.PoolSpec) {
 	}
 	for _, c := range s.Checks {
 		c.On, c.Timeout = or(c.On, "all"), orDuration(c.Timeout, checkTimeout)
+	}
+}
+
+func defaultFleet(s *provisionrv1.PoolSpec) {
+	if j := s.Jobs; j != nil {
+		j.Every = orDuration(j.Every, 10*time.Second)
+	}
+	if c := s.Scaling; c != nil {
+		c.Every, c.ShrinkAfter = orDuration(c.Every, 15*time.Second), orDuration(c.ShrinkAfter, 5*time.Minute)
+		for _, entry := range c.Schedule {
+			if w := entry.GetDuring(); w != nil {
+				w.Timezone = or(w.Timezone, "UTC")
+			}
+		}
 	}
 }
 

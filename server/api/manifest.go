@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -122,7 +123,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 			m.Uid, m.Generation, m.Created, m.Deleted = "", 0, nil, nil
 		}
 		if p := o.GetPool(); p != nil {
-			p.Status, p.Rollout, p.Initializations = nil, nil, nil
+			p.Status, p.Rollout, p.Initializations, p.Fleet = nil, nil, nil, nil
 		}
 		if n := o.GetNetwork(); n != nil {
 			n.Written = nil
@@ -174,11 +175,13 @@ func admit(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisi
 	return objects, nil
 }
 
-// withSizes returns the objects with the present size of pools whose manifest does not give one.
+// withSizes returns the objects with the sizes of pools that keep theirs or scale automatically.
 func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
 	objects = slices.Clone(objects)
 	for i, o := range objects {
-		if !o.GetPool().GetSpec().GetKeepSize() {
+		wanted := o.GetPool().GetSpec()
+		size := state.SizeAfterApply(snapshot.Pool(spec.Name(o)), wanted)
+		if !wanted.GetKeepSize() && size == wanted.GetSize() {
 			continue
 		}
 		if level := snapshot.FeatureLevel(); level < state.LevelWholeRequest {
@@ -186,7 +189,7 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 				WithHint("give spec.size, or upgrade all servers: the feature level follows")
 		}
 		o = proto.CloneOf(o)
-		o.GetPool().Spec.KeepSize, o.GetPool().Spec.Size = false, snapshot.Pool(spec.Name(o)).GetSpec().GetSize()
+		o.GetPool().Spec.KeepSize, o.GetPool().Spec.Size = false, size
 		objects[i] = o
 	}
 	return objects, nil
@@ -207,6 +210,7 @@ func plan(snapshot, after *state.Snapshot, objects []*provisionrv1.Object) []*pr
 		}
 		if p := o.GetPool(); p != nil && c.Action != actionNone {
 			consequences(snapshot, after, before.GetPool(), p, c)
+			fleetConsequences(snapshot, before.GetPool(), p, c, time.Now())
 		}
 		if z := o.GetZone(); z != nil && c.Action != actionNone {
 			zoneConsequences(snapshot, before.GetZone(), z, c)

@@ -53,7 +53,7 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 func withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
 	return &provisionrv1.Pool{
 		ApiVersion: p.ApiVersion, Kind: p.Kind, Metadata: p.Metadata, Spec: p.Spec,
-		Status: state.PoolStatus(snapshot, p), Rollout: p.Rollout, Initializations: p.Initializations,
+		Status: state.PoolStatus(snapshot, p), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet,
 	}
 }
 

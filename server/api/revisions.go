@@ -133,7 +133,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	if err != nil {
 		return nil, err
 	}
-	wanted := proto.CloneOf(to.GetSpec())
+	wanted := state.Reverted(p.GetSpec(), to.GetSpec())
 	wanted.Size, wanted.KeepSize = 0, true
 	m := p.GetMetadata()
 	objects := []*provisionrv1.Object{object(&provisionrv1.Pool{
@@ -167,12 +167,15 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 func undone(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, error) {
 	present := all[len(all)-1]
 	pool, generation := present.GetPool(), present.GetGeneration()
+	changesNothing := func(r *provisionrv1.Revision) bool {
+		return proto.Equal(state.Reverted(present.GetSpec(), r.GetSpec()), present.GetSpec())
+	}
 	if to != 0 {
 		i, err := revisionAt(all, to)
 		if err != nil {
 			return nil, err
 		}
-		if equalExceptSize(all[i].GetSpec(), present.GetSpec()) {
+		if changesNothing(all[i]) {
 			return nil, nothingToUndo(pool, generation, all[i])
 		}
 		return all[i], nil
@@ -180,7 +183,7 @@ func undone(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, er
 	for _, r := range slices.Backward(all[:len(all)-1]) {
 		switch {
 		case !r.GetProven():
-		case !equalExceptSize(r.GetSpec(), present.GetSpec()):
+		case !changesNothing(r):
 			return r, nil
 		case !present.GetProven():
 			return nil, nothingToUndo(pool, generation, r)

@@ -118,11 +118,17 @@ func firstFailedProof(snapshot *state.Snapshot, p *provisionrv1.Pool, id string)
 	return ""
 }
 
+// replacement begins the interruption of a machine that is to be replaced.
+const replacement = "replacement: "
+
 // interruption says what a machine that serves needs a turn for.
 func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	if why := cmp.Or(s.GetReplace(), state.Outdated(snapshot.PoolAt(p, state.Wanted(p, m)), m)); why != "" {
-		return "replacement: " + why
+		return replacement + why
+	}
+	if end, ok := state.EndOfLife(p, m); ok && end.Before(time.Now()) {
+		return replacement + state.Aged
 	}
 	if waits := s.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return few(waits)

@@ -30,6 +30,7 @@ func asChanged(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) ch
 			s.Away, s.Turn = status.GetReboot() != nil, status.GetTurn()
 			if interrupts := interruption(snapshot, p, m); interrupts != "" {
 				s.Want = change.Want{Kind: change.InPlace, Reason: interrupts}
+				s.Busy = state.MayBeBusy(m) && !strings.HasPrefix(interrupts, replacement)
 			}
 			s.Right = s.Ready && s.Want.Kind == change.Nothing && s.Proven == s.Wanted && !s.Away && !status.GetAgent().GetFailed()
 			if line.GetState() == machineFailing {

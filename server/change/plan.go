@@ -229,14 +229,18 @@ func (w *planner) releaseWave(has int, others []Slot) {
 // sort puts machines into the order in which they are changed.
 func (w *planner) sort(slots []Slot) {
 	slices.SortStableFunc(slots, func(a, b Slot) int {
-		if la, lb := w.Health.Last[a.Machine], w.Health.Last[b.Machine]; la != lb {
-			if la {
-				return 1
-			}
-			return -1
-		}
-		return cmp.Compare(a.Index, b.Index)
+		return cmp.Or(trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]), trueLast(a.Busy, b.Busy), cmp.Compare(a.Index, b.Index))
 	})
+}
+
+func trueLast(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }
 
 // grantTurns grants turns: first to failing machines, then to ready ones as far as the budget allows.
@@ -254,6 +258,8 @@ func (w *planner) grantTurns() {
 			// It already counts as unavailable.
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		case s.Want.Kind == Nothing || s.Turn != nil || s.Away:
+		case s.Busy && s.Want.Kind != Replace:
+			w.waits("%s must finish its job first", s.Name)
 		case s.Ready:
 			ready = append(ready, s)
 		case mending < max(1, w.MaxUnavailable):
@@ -282,7 +288,7 @@ func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
 
 // mayInterrupt says whether one more machine that serves may be interrupted now.
 func (w *planner) mayInterrupt() bool {
-	switch open, next := within(w.Policy.GetWindows(), w.now); {
+	switch open, next := Within(w.Policy.GetWindows(), w.now); {
 	case w.Paused != "":
 		w.waits("it is paused: %s", w.Paused)
 	case w.Halted != "":

@@ -76,6 +76,8 @@ type Slot struct {
 	// Away is set if the machine is about to be rebooted or removed.
 	Away bool
 	Want Want
+	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
+	Busy bool
 	// Heedless is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	Heedless bool
 }

@@ -45,8 +45,8 @@ func part(wave string, size int) int {
 	return max(1, n)
 }
 
-// within reports whether now is inside a window, and otherwise when the next one opens. An empty list is always open.
-func within(windows []*provisionrv1.Window, now time.Time) (open bool, next time.Time) {
+// Within reports whether now is inside a window, and otherwise when the next one opens. An empty list is always open.
+func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time.Time) {
 	if len(windows) == 0 {
 		return true, time.Time{}
 	}

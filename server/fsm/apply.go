@@ -97,6 +97,12 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.deleteObject(kind.DeleteObject.GetKind(), kind.DeleteObject.GetName())
 	case *raftlogv1.Command_ScalePool:
 		return a.scalePool(kind.ScalePool.GetName(), kind.ScalePool.GetSize())
+	case *raftlogv1.Command_Autoscale:
+		return a.autoscale(kind.Autoscale)
+	case *raftlogv1.Command_ExpirePool:
+		return a.expirePool(kind.ExpirePool.GetPool())
+	case *raftlogv1.Command_RecordJobs:
+		return a.recordJobs(kind.RecordJobs)
 	case *raftlogv1.Command_CreateMachine:
 		return a.createMachine(kind.CreateMachine)
 	case *raftlogv1.Command_BeginLaunch:

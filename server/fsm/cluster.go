@@ -147,6 +147,7 @@ func (a *applier) beginIncarnation(c *raftlogv1.BeginIncarnation) *errs.Error {
 	a.version.Incarnation = c.GetIncarnation()
 	a.PutCluster(cluster)
 	a.names = true
+	a.extendRestoredPools()
 	a.event("ClusterRestored", fmt.Sprintf("the state was restored from a snapshot: incarnation %d begins", c.GetIncarnation()), true, "", nil)
 	return nil
 }

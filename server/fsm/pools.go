@@ -25,6 +25,7 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 		return err
 	}
 	pool := &provisionrv1.Pool{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
+	pool.Fleet = a.fleetStatus(present, pool.Spec)
 	if err := a.replacePool(present, pool, 0); err != nil {
 		return err
 	}
@@ -39,7 +40,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	if size > MaxPoolSize {
 		return errs.New(errs.Invalid, "pool %s has size %d: the limit is %d", name, size, MaxPoolSize)
 	}
-	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); size < least && size < present.GetSpec().GetSize() {
+	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); size < least && size < present.GetSpec().GetSize() && !pool.GetFleet().GetExpired() {
 		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, size, least).
 			WithHint("fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast")
 	}

@@ -87,6 +87,7 @@ func (a *applier) triedBefore(present, pool *provisionrv1.Pool) bool {
 func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	s = proto.CloneOf(s)
 	s.Size, s.MinSize, s.Safety, s.Rollout, s.Records, s.Endpoints = 0, nil, nil, nil, nil, nil
+	s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = nil, nil, nil, nil
 	return s
 }
 
@@ -128,7 +129,7 @@ func (a *applier) rolling(name string, generation uint64) (*provisionrv1.Pool, *
 	}
 	return &provisionrv1.Pool{
 		ApiVersion: present.GetApiVersion(), Kind: present.GetKind(), Metadata: m, Spec: present.GetSpec(), Rollout: r,
-		Initializations: present.GetInitializations(),
+		Initializations: present.GetInitializations(), Fleet: present.GetFleet(),
 	}, nil
 }
 

@@ -42,6 +42,9 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 
 // resize changes a pool's size and reports which machines leave. leaver is the number of a machine that must leave, or 0.
 func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.Error {
+	if err := checkSize(present, size); err != nil {
+		return err
+	}
 	pool := proto.CloneOf(present)
 	pool.Spec.Size = size
 	pool.Metadata.Generation++
@@ -69,6 +72,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 }
 
 // leave selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
+// Busy machines go last.
 func (a *applier) leave(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
@@ -80,7 +84,9 @@ func (a *applier) leave(present *provisionrv1.Pool, size, members, leaver uint32
 	}
 	worth := make(map[uint32]int, before)
 	for slot := range a.SlotsOf(present.GetMetadata().GetName()) {
-		if a.serving(slot) {
+		if state.MayBeBusy(a.Machine(slot.GetHolder())) {
+			worth[slot.GetIndex()] = 2
+		} else if a.serving(slot) {
 			worth[slot.GetIndex()] = 1
 		}
 	}

@@ -19,14 +19,15 @@ func (a *applier) judge(check func() *errs.Error) *errs.Error {
 	return nil
 }
 
-// sized returns the objects with the present size of the pools whose manifest does not give one. Concurrent scaling is ordered before
+// sized returns the objects with the sizes of pools that keep theirs or scale automatically. Concurrent scaling is ordered before
 // or after this request and is never lost.
 func (a *applier) sized(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	objects = slices.Clone(objects)
 	for i, o := range objects {
-		if p := o.GetPool(); p.GetSpec().GetKeepSize() {
+		p := o.GetPool()
+		if size := state.SizeAfterApply(a.Pool(p.GetMetadata().GetName()), p.GetSpec()); p.GetSpec().GetKeepSize() || size != p.GetSpec().GetSize() {
 			p = proto.CloneOf(p)
-			p.Spec.KeepSize, p.Spec.Size = false, a.Pool(p.GetMetadata().GetName()).GetSpec().GetSize()
+			p.Spec.KeepSize, p.Spec.Size = false, size
 			objects[i] = &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: p}}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/scaling"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -57,6 +58,12 @@ const (
 	Undo Op = "undo"
 	// Examine runs a pool's checks on its machines: Pool.
 	Examine Op = "examine"
+	// Survey asks a pool's machines whether they are running jobs: Pool.
+	Survey Op = "survey"
+	// Autoscale reads a pool's demand and sets its size: Pool, History.
+	Autoscale Op = "autoscale"
+	// Expire ends a pool whose ttl is over: Pool.
+	Expire Op = "expire"
 	// Leave runs the command before a machine goes: Pool, Machine, Since, Deadline.
 	Leave Op = "leave"
 	// UpgradeAgent upgrades an agent to the servers' agent binary: Pool, Machine.
@@ -95,6 +102,7 @@ type Action struct {
 	Machines []string
 	Since    *timestamppb.Timestamp
 	Steer    *raftlogv1.SteerRollout
+	History  scaling.History
 	// Later makes Reboot only commit the intent. The agent is asked after the machine has drained.
 	Later bool
 }
@@ -112,7 +120,7 @@ func (a Action) Key() string {
 		return "network/" + a.Network
 	case Release, Steer, Undo:
 		return "rollout/" + a.Pool
-	case Examine, UpgradeAgent:
+	case Examine, UpgradeAgent, Survey, Autoscale, Expire:
 		return string(a.Op) + "/" + a.Pool
 	case Say:
 		return "say/" + a.Event.GetReason() + "/" + a.Event.GetPool() + "/" + a.Event.GetMachine() + "/" + a.Event.GetMessage()
@@ -147,7 +155,7 @@ func (a Action) String() string {
 		return string(a.Op) + " " + a.Pool
 	case Ensure:
 		return "ensure " + a.Network
-	case Release, Undo, Examine:
+	case Release, Undo, Examine, Survey, Autoscale, Expire:
 		return strings.TrimSpace(fmt.Sprintf("%s %s %s", a.Op, a.Pool, strings.Join(a.Machines, " ")))
 	case Steer:
 		return fmt.Sprintf("steer %s: %s", a.Pool, steered(a.Steer))

@@ -205,7 +205,11 @@ func (b *budget) spend(p *planner) {
 			continue
 		}
 		b.replacing++
-		p.move(c.machine, terminating, "replaced: "+c.why, time.Time{})
+		to := terminating
+		if c.machine.GetStatus().GetPhase() != unreachable {
+			to = b.exitPhase(c.machine)
+		}
+		p.move(c.machine, to, "replaced: "+c.why, time.Time{})
 	}
 	if held > 0 {
 		p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(

@@ -130,6 +130,7 @@ func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 	if !p.busy[id] && (out.Ready || phase == degraded) {
 		out.Want = b.want(p, s)
 	}
+	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
 	out.Right = phase == ready && settled && !p.busy[id] && !p.behind(b, m) && out.Want.Kind == change.Nothing && status.GetReboot() == nil
 	switch {
 	case phase == degraded || phase == unreachable:

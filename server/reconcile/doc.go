@@ -20,6 +20,7 @@
 //     reclaim always get heirs, at least one at a time.
 //   - A reboot is committed first, then requested until its deadline. No boot is ended twice, and one machine of a pool reboots at
 //     a time. A machine that fails to reboot is degraded and not asked again.
+//   - In a pool with spec.jobs, a machine drains until it is seen idle, unless it is lost, deleted or past jobs.finishWithin.
 //   - A pool's firewall group is in place before its first machine is launched, and outlives its last one.
 //   - Leadership is verified before every call that changes something at a provider, under a deadline that started earlier. So no
 //     call of a deposed leader takes effect more than [LaunchTimeout] after the new leader's first decision.

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -71,8 +69,7 @@ func (c caller) undo(ctx context.Context, a Action) error {
 	if pool.GetMetadata().GetGeneration() != a.Generation || proven == nil {
 		return errs.New(errs.Conflict, "pool %s has changed meanwhile", a.Pool)
 	}
-	spec := proto.CloneOf(proven.GetSpec())
-	spec.Size = pool.GetSpec().GetSize()
+	spec := state.Reverted(pool.GetSpec(), proven.GetSpec())
 	back := &provisionrv1.Pool{ApiVersion: pool.GetApiVersion(), Kind: pool.GetKind(), Spec: spec, Metadata: &provisionrv1.Metadata{
 		Name: a.Pool, Labels: pool.GetMetadata().GetLabels(), Annotations: pool.GetMetadata().GetAnnotations(), Version: pool.GetMetadata().GetVersion(),
 	}}

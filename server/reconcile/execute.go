@@ -55,6 +55,10 @@ func (c caller) execute(ctx context.Context, a Action) result {
 		return result{err: c.deleteFirewall(ctx, a)}
 	case Examine:
 		return c.examine(ctx, a)
+	case Survey:
+		return c.survey(ctx, a)
+	case Autoscale:
+		return c.autoscale(ctx, a)
 	case Undo:
 		return result{err: c.undo(ctx, a)}
 	case Leave:
@@ -103,6 +107,8 @@ func (c caller) command(a Action) (*raftlogv1.Command, error) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
 	case Steer:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
+	case Expire:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_ExpirePool{ExpirePool: &raftlogv1.ExpirePool{Pool: a.Pool}}}, nil
 	case Forget:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: a.Machine}}}, nil
 	case Say:

@@ -39,7 +39,7 @@ func (b *budget) needsDrain(p *planner) bool {
 // removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. A ready machine drains first if its
 // pool needs that.
 func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
-	to := terminating
+	to := b.exitPhase(m)
 	if m.GetStatus().GetPhase() == ready && (b.needsDrain(p) || p.hasTurns && b.needsReconfiguration(m)) {
 		to = draining
 	}
@@ -53,7 +53,7 @@ func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, 
 
 // drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(b *budget, m *provisionrv1.Machine) {
-	if p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()) && (!b.needsReconfiguration(m) || b.allUpToDate(p)) {
+	if p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()) && (!b.needsReconfiguration(m) || b.allUpToDate(p)) && p.jobEnded(b, m) {
 		p.move(m, terminating, strings.TrimSuffix(m.GetStatus().GetReason(), mustDrainHint), time.Time{})
 	}
 }
@@ -96,6 +96,9 @@ func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (
 
 // cachesExpire returns when the last cached DNS answer expires for a machine that left its pool's names at since.
 func (p *planner) cachesExpire(m *provisionrv1.Machine, since time.Time) time.Time {
+	if spec := p.Snapshot.Pool(m.GetSpec().GetPool()).GetSpec(); spec.GetJobs() != nil && len(spec.GetAliases())+len(spec.GetEndpoints()) == 0 {
+		return since // Workers fetch their jobs, and would take new ones while they wait.
+	}
 	ttl := cmp.Or(p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl(), defaultTTL)
 	return since.Add(min(time.Duration(ttl)*time.Second, maxDrain))
 }

@@ -62,6 +62,8 @@ type Config struct {
 	Seed func(s *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error)
 	// DesiredHash returns the hexadecimal hash of the desired state that a machine's agent would be given now. Required.
 	DesiredHash func(s *state.Snapshot, machineID string) string
+	// OpenSecret decrypts the secret of a demand URL. Default: such a demand is unknown.
+	OpenSecret func(*provisionrv1.Secret) ([]byte, error)
 	// Logger is required.
 	Logger *slog.Logger
 

@@ -40,6 +40,10 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 		}
 		p.removeMachine(b, m, fmt.Sprintf("the pool was scaled to %d", b.pool.GetSpec().GetSize()), false)
 		return
+	case spent(b.pool, m):
+		// It serves nobody any more, so it needs no turn.
+		p.removeMachine(b, m, "replaced: it has served its job", false)
+		return
 	case status.GetPhase() != pending && status.GetPhase() != launching:
 		p.recordNotice(m)
 		if p.duplicated(m) {
@@ -138,11 +142,14 @@ func (p *planner) launch(b *budget, m *provisionrv1.Machine) {
 	})
 }
 
-// outdated returns why a machine must be replaced, or "": a user asked for it, or its pool changed in a way that cannot be applied
-// in place.
+// outdated returns why a machine must be replaced, or "": a user asked for it, it is too old, or its pool changed in a way that
+// cannot be applied in place.
 func (p *planner) outdated(b *budget, m *provisionrv1.Machine) string {
 	if why := m.GetStatus().GetReplace(); why != "" {
 		return why
+	}
+	if p.aged(b, m) {
+		return state.Aged
 	}
 	if m.GetSpec().GetPoolGeneration() == state.Wanted(b.pool, m) {
 		return ""
@@ -177,7 +184,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	}
 	// A machine that was ready before may still be serving, so it waits for its turn to be replaced.
 	if why := p.outdated(b, m); why != "" && !state.Served(m) {
-		p.move(m, terminating, why, time.Time{})
+		p.move(m, b.exitPhase(m), why, time.Time{})
 		return
 	}
 	if status.GetPhase() == converging && status.GetDeadline() == nil {

@@ -22,6 +22,9 @@ type Memory struct {
 	Firewalls map[string]EnsuredFirewall
 	// Health is the latest result of each pool's checks.
 	Health map[string]change.Health
+	// Surveys and Sizings hold the latest job survey and scaling decision of each pool.
+	Surveys map[string]JobSurvey
+	Sizings map[string]Sizing
 	// Unexplained is since when complete lists have shown an instance that has no record, by PROVIDER/MACHINE.
 	Unexplained map[string]time.Time
 	// Blocked holds the errors that keep machines from launching, by the [Action.Key] of the failing Ensure, EnsureFirewall or Begin.
@@ -49,7 +52,7 @@ func NewMemory() Memory {
 	return Memory{
 		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, Ensured: map[string]uint64{},
 		Firewalls: map[string]EnsuredFirewall{}, Health: map[string]change.Health{}, Unexplained: map[string]time.Time{},
-		Blocked: map[string]string{},
+		Blocked: map[string]string{}, Surveys: map[string]JobSurvey{}, Sizings: map[string]Sizing{},
 	}
 }
 
@@ -124,6 +127,8 @@ func (t *term) forgetDeleted(s *state.Snapshot) {
 	deleteIf(t.Machines, noMachine)
 	deleteIf(t.Presence, noMachine)
 	deleteIf(t.Health, noPool)
+	deleteIf(t.Surveys, noPool)
+	deleteIf(t.Sizings, func(name string) bool { return s.Pool(name).GetSpec().GetScaling() == nil })
 	deleteIf(t.Ensured, noNetwork)
 	t.market.prune(noPool)
 	deleteIf(t.Unexplained, func(key string) bool {

@@ -116,7 +116,9 @@ func (p *planner) spared(b *budget, m *provisionrv1.Machine) string {
 	}
 	var returned time.Time
 	for _, around := range failureDomainsOf(m) {
-		returned = later(returned, p.around[around].returned)
+		if c := p.around[around]; c != nil { // A draining machine is not counted.
+			returned = later(returned, c.returned)
+		}
 	}
 	if last := seen.SilentSince.Add(seen.CutOff + hardSilence*grace); p.due(last) || p.due(returned.Add(grace)) {
 		return ""

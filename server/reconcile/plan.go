@@ -172,6 +172,9 @@ func (p *planner) planPool(pool *provisionrv1.Pool) {
 	if pool.GetMetadata().GetDeleted() != nil {
 		return
 	}
+	p.planExpiry(b)
+	p.planSurvey(pool, machines)
+	p.planScaling(pool)
 	room := slices.Contains(slices.Collect(maps.Values(free)), true) && p.hasRoom(pool)
 	for number := range state.Numbers(pool) {
 		if free[number] && room {

@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/scaling"
 )
 
 // result is what came of an action or a list.
@@ -26,6 +27,9 @@ type result struct {
 	generation uint64
 	// health is what a pool's checks said.
 	health *change.Health
+	// survey and history are the results of Survey and Autoscale.
+	survey  *JobSurvey
+	history scaling.History
 	// event to record.
 	event *provisionrv1.Event
 }
@@ -96,6 +100,10 @@ func (t *term) recordSuccess(r result) {
 		t.Ensured[a.Network] = r.generation
 	case Examine:
 		t.Health[a.Pool] = *r.health
+	case Survey:
+		t.Surveys[a.Pool] = *r.survey
+	case Autoscale:
+		t.Sizings[a.Pool] = Sizing{At: r.at, History: r.history}
 	case EnsureFirewall:
 		done := *a.Ensured
 		done.At = r.at

@@ -75,7 +75,7 @@ func (t *term) run(ctx context.Context) error {
 	defer timer.Stop()
 	for {
 		// The channels come before the reads: a change in between is not missed.
-		changed := t.Store.Watch(state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders, state.TableProofs, state.TableRuns, state.TableWorkflows)
+		changed := t.Store.Watch(state.TableCluster, state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders, state.TableProofs, state.TableRuns, state.TableWorkflows)
 		sessions := t.Sessions.Changed()
 		start := time.Now()
 		snapshot := t.Store.Read()

@@ -57,7 +57,7 @@ func (s *Snapshot) PoolAt(p *provisionrv1.Pool, generation uint64) *provisionrv1
 	m := proto.CloneOf(p.GetMetadata())
 	m.Generation = generation
 	return &provisionrv1.Pool{
-		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Metadata: m, Spec: r.GetSpec(), Status: p.GetStatus(), Rollout: p.GetRollout(),
+		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Metadata: m, Spec: r.GetSpec(), Status: p.GetStatus(), Rollout: p.GetRollout(), Fleet: p.GetFleet(),
 	}
 }
 

@@ -61,7 +61,9 @@ func SecretsOf(p *provisionrv1.Pool) []string {
 func (s *Snapshot) PoolsWithSecret(name string) iter.Seq[*provisionrv1.Pool] {
 	return func(yield func(*provisionrv1.Pool) bool) {
 		for p := range s.Pools() {
-			if _, refers := slices.BinarySearch(SecretsOf(p), name); refers && !yield(p) {
+			// The demand's secret is not among SecretsOf, because machines must not get it.
+			refers := slices.Contains(SecretsOf(p), name) || name != "" && p.GetSpec().GetScaling().GetDemand().GetSecret() == name
+			if refers && !yield(p) {
 				return
 			}
 		}

@@ -58,8 +58,8 @@ func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 	if halted := p.GetRollout().GetHalted(); halted != "" {
 		c.delay = fmt.Sprintf("; generation %d is halted: %s", generation, halted)
 	}
-	status := &provisionrv1.PoolStatus{Machines: c.machines, Ready: c.ready}
-	if p.GetMetadata().GetDeleted() != nil {
+	status := &provisionrv1.PoolStatus{Machines: c.machines, Ready: c.ready, Behind: c.behind + c.next, Outlook: outlook(s, p)}
+	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
 		status.State, status.Message = PoolDeleting, fmt.Sprintf("%d machines still to go%s", c.machines, c.delay)
 		return status
 	}
@@ -95,6 +95,8 @@ func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 	}
 	switch n := len(c.heirs); {
 	case status.GetMessage() != "":
+	case p.GetFleet().GetScaling().GetError() != "":
+		status.Message = "the demand is unknown: " + p.GetFleet().GetScaling().GetError()
 	case n > 0:
 		status.Message = fmt.Sprintf("machines prepared to take over: %d%s", n, c.delay)
 	default:

@@ -89,7 +89,7 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 	d.field("pool", name)
 	d.field("state", p.GetStatus().GetState())
 	d.field("message", p.GetStatus().GetMessage())
-	d.field("ready", fmt.Sprintf("%d of %d", p.GetStatus().GetReady(), s.GetSize()))
+	d.field("ready", fmt.Sprintf("%d of %d%s", inService(p), s.GetSize(), behindNote(p)))
 	d.field("generation", dec(p.GetMetadata().GetGeneration()))
 	if change != nil {
 		d.field("change", fmt.Sprintf("%s: %s", change.GetState(), change.GetReason()))
@@ -97,6 +97,9 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 		if len(change.GetRemedies()) > 0 {
 			d.field("what you can do", "provisionr rollout status "+name+" lists the options")
 		}
+	}
+	for _, line := range p.GetStatus().GetOutlook() {
+		d.field("outlook", line)
 	}
 	d.field("created", age(p.GetMetadata().GetCreated())+" ago")
 	d.field("system", s.GetOs().GetDistribution()+" "+s.GetOs().GetRelease())
@@ -159,6 +162,9 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 	d.field("pool", m.GetSpec().GetPool())
 	d.field("phase", enumText(s.GetPhase())+" for "+age(s.GetSince()))
 	d.field("reason", s.GetReason())
+	if job := s.GetJob(); job != nil {
+		d.field("job", strings.TrimSuffix(job.GetState()+" for "+age(job.GetSince())+": "+job.GetError(), ": "))
+	}
 	d.field("quarantined", s.GetQuarantined())
 	d.field("address", s.GetAddress())
 	d.field("vpn address", s.GetVpnAddress())

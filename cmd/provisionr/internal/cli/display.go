@@ -108,7 +108,7 @@ func (d *screenDisplay) draw(now scene, _ string) {
 	t := table{header: []string{"MACHINE", "PHASE", "FOR", "ADDRESS", "MESSAGE"}}
 	ready, hidden := uint32(0), 0
 	for _, p := range now.pools {
-		ready += p.GetStatus().GetReady()
+		ready += inService(p)
 	}
 	most := max(d.height-5-len(now.rollouts), 3)
 	for _, m := range now.machines {
@@ -136,6 +136,19 @@ func (d *screenDisplay) draw(now scene, _ string) {
 	d.drawn = len(lines)
 }
 
+// inService counts a pool's machines in the phase ready, whichever generation they have.
+func inService(p *provisionrv1.Pool) uint32 {
+	return p.GetStatus().GetReady() + p.GetStatus().GetBehind()
+}
+
+// behindNote qualifies that count while some of them lack the current generation.
+func behindNote(p *provisionrv1.Pool) string {
+	if n := p.GetStatus().GetBehind(); n > 0 {
+		return fmt.Sprintf(" (%d on an earlier generation)", n)
+	}
+	return ""
+}
+
 // writeScene ends a wait with the table of machines and a line for each pool.
 func writeScene(w io.Writer, now scene, colour bool) {
 	v := machineView()
@@ -148,7 +161,7 @@ func writeScene(w io.Writer, now scene, colour bool) {
 	}
 	for _, p := range now.pools {
 		s := p.GetStatus()
-		line := fmt.Sprintf("pool %s is %s: %d of %d ready", p.GetMetadata().GetName(), orDash(s.GetState()), s.GetReady(), p.GetSpec().GetSize())
+		line := fmt.Sprintf("pool %s is %s: %d of %d ready%s", p.GetMetadata().GetName(), orDash(s.GetState()), inService(p), p.GetSpec().GetSize(), behindNote(p))
 		if s.GetState() != "ready" && s.GetMessage() != "" {
 			line += ": " + clean(s.GetMessage())
 		}

@@ -93,7 +93,7 @@ func requestPlan(ctx context.Context, c *client, objects []*provisionrv1.Object)
 	}
 	for i, change := range response.Changes {
 		resized := slices.ContainsFunc(change.Fields, func(f *provisionrv1.FieldChange) bool { return f.Path == "spec.size" })
-		if i < len(objects) && objects[i].GetPool().GetSpec().GetKeepSize() && change.Action == "update" && resized {
+		if i < len(objects) && objects[i].GetPool().GetSpec().GetKeepSize() && change.Action == "update" && resized && objects[i].GetPool().GetSpec().GetScaling() == nil {
 			return nil, errs.New(errs.Unsupported, "cannot apply pool %s without spec.size: the servers are older than this program and would delete its machines", change.Name).
 				WithHint("give spec.size, or upgrade the servers")
 		}
@@ -164,6 +164,9 @@ func writeChanges(w io.Writer, changes []*provisionrv1.Change) {
 		}
 		for _, line := range c.Interrupts {
 			fmt.Fprintln(w, yellow.paint("  interrupts: "+clean(line), on))
+		}
+		for _, line := range c.Outlook {
+			fmt.Fprintf(w, "  outlook: %s\n", clean(line))
 		}
 		for _, line := range c.Provider {
 			fmt.Fprintf(w, "  provider: %s\n", clean(line))

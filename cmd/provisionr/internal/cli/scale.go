@@ -23,7 +23,10 @@ func newScale(o *options) *cobra.Command {
 		Long: `Resize a pool.
 
 When a pool shrinks, machines that are out of service are removed first, then those with the highest
-numbers. To choose the machine, use "provisionr machine remove".`,
+numbers. To choose the machine, use "provisionr machine remove".
+
+In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
+spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
 		Args: cobra.ExactArgs(2),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -1,0 +1,93 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// fleetConsequences describes what a pool's lifetimes, jobs and scaling will do later. A rule that starts to delete machines of an
+// existing pool counts as a loss.
+func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change, now time.Time) {
+	old, s := before.GetSpec(), after.GetSpec()
+	say := func(loss bool, format string, args ...any) {
+		if line := fmt.Sprintf(format, args...); loss && before != nil {
+			c.Losses = append(c.Losses, line)
+		} else {
+			c.Outlook = append(c.Outlook, line)
+		}
+	}
+	switch ttl, end := s.GetTtl().AsDuration(), before.GetFleet().GetExpires(); {
+	case ttl == 0 && end != nil:
+		say(false, "the pool no longer expires")
+	case ttl == 0:
+	case proto.Equal(s.GetTtl(), old.GetTtl()):
+		say(false, "the pool still expires at %s: an unchanged ttl does not extend its life", state.Moment(end.AsTime()))
+	default:
+		say(end == nil || now.Add(ttl).Before(end.AsTime()), "the pool and its machines are deleted %s after this is applied", spec.FormatDuration(ttl))
+	}
+	if ttl := s.GetMachineTtl().AsDuration(); ttl > 0 {
+		say(old.GetMachineTtl() == nil || ttl < old.GetMachineTtl().AsDuration(),
+			"each machine is replaced %s after its launch%s", spec.FormatDuration(ttl), alreadyAged(snapshot, after, now))
+	}
+	if done := s.GetJobs().GetDone(); len(done) > 0 {
+		say(!slices.Equal(done, old.GetJobs().GetDone()), "an idle machine is replaced as soon as jobs.done succeeds on it")
+	}
+	switch limit, was := s.GetJobs().GetFinishWithin().AsDuration(), old.GetJobs().GetFinishWithin().AsDuration(); {
+	case limit > 0:
+		say(old.GetJobs() != nil && (was == 0 || limit < was), "a busy machine has %s to finish its job before it is removed or replaced", spec.FormatDuration(limit))
+	case s.GetJobs() != nil:
+		say(false, "a busy machine finishes its job before it is removed or replaced")
+	case old.GetJobs() != nil:
+		say(true, "machines no longer finish their jobs before they are removed, replaced or restarted")
+	}
+	switch policy := s.GetScaling(); {
+	case policy != nil:
+		say(policy.GetMin() < s.GetSize() && (old.GetScaling() == nil || policy.GetMin() < old.GetScaling().GetMin()),
+			"the size moves between %d and %d, starting at %d; machines that are not needed for %s are deleted",
+			policy.GetMin(), policy.GetMax(), s.GetSize(), spec.FormatDuration(policy.GetShrinkAfter().AsDuration()))
+	case old.GetScaling() != nil:
+		say(false, "the size stays at %d", s.GetSize())
+	}
+	for _, entry := range s.GetScaling().GetSchedule() {
+		w := entry.GetDuring()
+		say(false, "the size is at least %d from %s to %s %s (%s)", entry.GetSize(), w.GetFrom(), w.GetTo(), w.GetTimezone(), cmp.Or(strings.Join(w.GetDays(), ", "), "every day"))
+	}
+	c.Warnings = append(c.Warnings, fleetWarnings(snapshot, s)...)
+}
+
+// alreadyAged names the machines whose lifetime is over, as the end of a sentence.
+func alreadyAged(snapshot *state.Snapshot, pool *provisionrv1.Pool, now time.Time) string {
+	var names []string
+	for m := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
+		if end, ok := state.EndOfLife(pool, m); ok && end.Before(now) && m.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING {
+			names = append(names, m.GetSpec().GetSlot())
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return ", starting now with " + few(names)
+}
+
+func fleetWarnings(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) (warnings []string) {
+	demand := s.GetScaling().GetDemand()
+	if demand != nil && s.GetJobs() == nil {
+		warnings = append(warnings, "scaling may delete machines that are working: set jobs.busy to protect them")
+	}
+	if name := demand.GetSecret(); name != "" && snapshot.Secret(name) == nil {
+		warnings = append(warnings, fmt.Sprintf("secret %s does not exist yet: the demand is unknown until you run `provisionr secret set %[1]s`", name))
+	}
+	if len(s.GetJobs().GetDone()) > 0 && slices.ContainsFunc(s.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
+		warnings = append(warnings, "kept disks are not cleaned between jobs")
+	}
+	return warnings
+}

@@ -1,0 +1,47 @@
+package api
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestPlanNamesLaterDeletions(t *testing.T) {
+	c := newCluster(t)
+	c.commit(pool("ci", 3))
+	after := pool("ci", 0)
+	s := after.GetPool().Spec
+	s.Ttl, s.MachineTtl = durationpb.New(8*time.Hour), durationpb.New(time.Hour)
+	s.Jobs, s.Scaling = &provisionrv1.Jobs{Busy: []string{"busy"}, Done: []string{"done"}}, &provisionrv1.Scaling{Max: 5, Spare: 1}
+	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{after}})
+	c.ok(err)
+	for _, want := range []string{
+		"the pool and its machines are deleted 8h after this is applied",
+		"each machine is replaced 1h after its launch",
+		"an idle machine is replaced as soon as jobs.done succeeds on it",
+		"the size moves between 0 and 5, starting at 3; machines that are not needed for 5m are deleted",
+	} {
+		if got := resp.Changes[0].Losses; !slices.Contains(got, want) {
+			t.Errorf("losses %q lack %q", got, want)
+		}
+	}
+}
+
+func TestUndoBringsNoTTLBack(t *testing.T) {
+	c := newCluster(t)
+	first := pool("ci", 0)
+	first.GetPool().Spec.Ttl, first.GetPool().Spec.Timezone = durationpb.New(time.Hour), "UTC"
+	spec.Default(first)
+	c.commit(first)
+	c.commit(pool("ci", 0))
+	_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "ci", To: 1})
+	c.ok(err)
+	if p := c.store.Read().Pool("ci"); p.GetSpec().GetTimezone() != "UTC" || p.GetFleet() != nil {
+		t.Errorf("after the undo: %v", p)
+	}
+}

@@ -1,0 +1,64 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// restoredLifetime is the least time that a pool has left after a restore: its ttl may have been extended after the snapshot.
+const restoredLifetime = time.Hour
+
+// fleetStatus returns the lifetime and scaling state of a pool that is applied over the present one. A ttl counts from when it
+// changed, so that adding one to an old pool does not delete the pool at once.
+func (a *applier) fleetStatus(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) *provisionrv1.FleetStatus {
+	ttl, before := wanted.GetTtl(), present.GetFleet()
+	if ttl == nil && wanted.GetScaling() == nil {
+		return nil
+	}
+	status := &provisionrv1.FleetStatus{}
+	if proto.Equal(ttl, present.GetSpec().GetTtl()) {
+		status.Expires, status.Expired = before.GetExpires(), before.GetExpired()
+	} else if ttl != nil {
+		status.Expires = timestamppb.New(a.now.AsTime().Add(ttl.AsDuration()))
+	}
+	if proto.Equal(wanted.GetScaling(), present.GetSpec().GetScaling()) {
+		status.Scaling = before.GetScaling()
+	}
+	return status
+}
+
+// expirePool deletes a pool whose ttl has ended. A pool with jobs is scaled to zero first, which lets them finish.
+func (a *applier) expirePool(name string) *errs.Error {
+	pool := proto.CloneOf(a.Pool(name))
+	if at := pool.GetFleet().GetExpires(); at == nil || at.AsTime().After(a.now.AsTime()) || a.Paused(pool) {
+		return errs.New(errs.Conflict, "pool %s has not expired", clip(name, maxName))
+	}
+	if !pool.Fleet.Expired {
+		pool.Fleet.Expired, pool.Fleet.Scaling, pool.Metadata.Version = true, nil, a.version
+		a.Put(pool)
+		a.event("PoolExpired", fmt.Sprintf("the ttl of pool %s has ended", name), true, name, nil)
+	}
+	if pool.GetSpec().GetJobs() != nil && a.hasMachines(name) {
+		return a.scalePool(name, 0)
+	}
+	return a.deletePool(name)
+}
+
+// extendRestoredPools gives operators time to notice pools that would expire right after a restore.
+func (a *applier) extendRestoredPools() {
+	earliest := a.now.AsTime().Add(restoredLifetime)
+	for _, pool := range slices.Collect(a.Pools()) {
+		if f := pool.GetFleet(); f.GetExpires() != nil && !f.GetExpired() && f.GetExpires().AsTime().Before(earliest) {
+			pool = proto.CloneOf(pool)
+			pool.Fleet.Expires, pool.Metadata.Version = timestamppb.New(earliest), a.version
+			a.Put(pool)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// recordJobs stores which machines are running jobs.
+func (a *applier) recordJobs(c *raftlogv1.RecordJobs) *errs.Error {
+	for _, id := range slices.Sorted(maps.Keys(c.GetMachines())) {
+		m, err := a.machine(id)
+		if err != nil {
+			return err
+		}
+		before, found := m.Status.Job, c.GetMachines()[id]
+		m.Status.Job = &provisionrv1.JobStatus{State: clip(found.GetState(), maxName), Since: a.now, Error: clip(found.GetError(), maxDetail)}
+		switch found.GetState() {
+		case "":
+			m.Status.Job = nil
+		case before.GetState():
+			m.Status.Job.Since = before.GetSince()
+		}
+		a.Put(m)
+	}
+	return nil
+}
+
+// checkSize refuses a size that the pool's scaling or expiry would take back at once.
+func checkSize(pool *provisionrv1.Pool, size uint32) *errs.Error {
+	name, s, expired := pool.GetMetadata().GetName(), pool.GetSpec().GetScaling(), pool.GetFleet().GetExpired()
+	switch {
+	case expired && size > 0:
+		return errs.New(errs.Conflict, "pool %s has expired", name).WithHint("change or remove its spec.ttl first")
+	case !expired && s != nil && (size < s.GetMin() || size > s.GetMax()):
+		return errs.New(errs.Conflict, "pool %s cannot have size %d: it scales between %d and %d", name, size, s.GetMin(), s.GetMax()).
+			WithHint("change spec.scaling.min or spec.scaling.max")
+	}
+	return nil
+}
+
+// autoscale records the leader's decision about a pool's size and carries it out.
+func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
+	name := c.GetPool()
+	pool := proto.CloneOf(a.Pool(name))
+	if m := pool.GetMetadata(); pool.GetSpec().GetScaling() == nil || pool.GetFleet().GetExpired() ||
+		m.GetDeleted() != nil || m.GetUid() != c.GetUid() || m.GetGeneration() != c.GetGeneration() {
+		return errs.New(errs.Conflict, "pool %s has changed since its size was decided", clip(name, maxName))
+	}
+	before, found := pool.GetFleet().GetScaling(), c.GetStatus()
+	status := &provisionrv1.ScalingStatus{
+		Needed: found.GetNeeded(), Reason: clip(found.GetReason(), maxDetail), Shrinks: found.GetShrinks(), Error: clip(found.GetError(), maxDetail),
+	}
+	if status.Error != "" {
+		status.ErrorSince = cmp.Or(before.GetErrorSince(), a.now)
+	}
+	switch {
+	case status.Error != "" && before.GetError() == "":
+		a.event("DemandUnknown", fmt.Sprintf("pool %s does not shrink while its demand is unknown: %s", name, status.Error), true, name, nil)
+	case status.Error == "" && before.GetError() != "":
+		a.event("DemandKnown", fmt.Sprintf("the demand of pool %s can be read again", name), false, name, nil)
+	}
+	// The version stays, so that a changing queue does not fail the preconditions of users' writes.
+	pool.Fleet = &provisionrv1.FleetStatus{Expires: pool.GetFleet().GetExpires(), Scaling: status}
+	a.Put(pool)
+	if c.GetSize() == pool.GetSpec().GetSize() {
+		return nil
+	}
+	a.event("PoolAutoscaled", fmt.Sprintf("pool %s needs size %d: %s", name, status.Needed, status.Reason), false, name, nil)
+	if err := a.resize(pool, c.GetSize(), 0); err != nil {
+		return err
+	}
+	a.continueRollout(pool)
+	a.forgetResizes(a.Pool(name))
+	return nil
+}
+
+// continueRollout carries a rollout over to the generation that an automatic resize made. Nobody asked to lift its halt, restart its
+// deadlines or try it on other machines.
+func (a *applier) continueRollout(before *provisionrv1.Pool) {
+	name, r := before.GetMetadata().GetName(), before.GetRollout()
+	pool := proto.CloneOf(a.Pool(name))
+	pool.Rollout.Halted, pool.Rollout.Failed, pool.Rollout.Since = r.GetHalted(), r.GetFailed(), r.GetSince()
+	a.Put(pool)
+	for _, m := range slices.Collect(a.MachinesOf(name)) {
+		if release := m.GetStatus().GetRelease(); release == before.GetMetadata().GetGeneration() && release > r.GetSettled() {
+			m = proto.CloneOf(m)
+			m.Status.Release, m.Metadata.Version = pool.GetMetadata().GetGeneration(), a.version
+			a.Put(m)
+		}
+	}
+}
+
+// forgetResizes drops unused revisions that only changed the size, or they would push users' changes out of the history.
+func (a *applier) forgetResizes(pool *provisionrv1.Pool) {
+	name := pool.GetMetadata().GetName()
+	used := map[uint64]bool{pool.GetMetadata().GetGeneration(): true, state.Wanted(pool, nil): true}
+	for m := range a.MachinesOf(name) {
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			used[state.Wanted(pool, m)], used[m.GetStatus().GetProvenGeneration()] = true, true
+		}
+	}
+	var kept *provisionrv1.Revision
+	for _, r := range slices.Collect(a.Revisions(name)) {
+		spec := proto.CloneOf(r.GetSpec())
+		spec.Size = kept.GetSpec().GetSize()
+		if !used[r.GetGeneration()] && proto.Equal(spec, kept.GetSpec()) && (kept.GetProven() || !r.GetProven()) {
+			a.Delete(r)
+		} else {
+			kept = r
+		}
+	}
+}

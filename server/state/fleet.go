@@ -1,0 +1,63 @@
+package state
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// The states of a machine's job.
+const (
+	JobIdle    = "idle"
+	JobBusy    = "busy"
+	JobDone    = "done"
+	JobUnknown = "unknown"
+)
+
+// MayBeBusy reports whether a machine is running a job, or is in service and cannot tell.
+func MayBeBusy(m *provisionrv1.Machine) bool {
+	job := m.GetStatus().GetJob().GetState()
+	return job == JobBusy || job == JobUnknown && m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+}
+
+// SizeAfterApply returns the size of a pool once a spec is applied to it. present is nil for a new pool.
+func SizeAfterApply(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) uint32 {
+	if present.GetFleet().GetExpired() && proto.Equal(present.GetSpec().GetTtl(), wanted.GetTtl()) {
+		return 0
+	}
+	size, scaling := wanted.GetSize(), wanted.GetScaling()
+	if wanted.GetKeepSize() || scaling != nil && present != nil {
+		size = present.GetSpec().GetSize()
+	}
+	if scaling != nil {
+		size = min(max(size, scaling.GetMin()), scaling.GetMax())
+	}
+	return size
+}
+
+// Reverted returns an earlier spec with the current size, lifetimes, jobs and scaling. Undoing a rollout must not bring back a ttl
+// or a smaller maximum, or stop protecting jobs.
+func Reverted(current, earlier *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
+	s, keep := proto.CloneOf(earlier), proto.CloneOf(current)
+	s.Size, s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = keep.Size, keep.Ttl, keep.MachineTtl, keep.Jobs, keep.Scaling
+	return s
+}
+
+// Paused reports whether rollouts are paused for the pool or for the whole cluster.
+func (s *Snapshot) Paused(p *provisionrv1.Pool) bool {
+	return s.Cluster().GetPaused() != "" || p.GetRollout().GetPaused() != ""
+}
+
+// Aged is the reason for replacing a machine after [EndOfLife].
+const Aged = "it is older than machineTtl"
+
+// EndOfLife returns when a machine's lifetime ends. ok is false if it has no limit, or has not been ready yet.
+func EndOfLife(p *provisionrv1.Pool, m *provisionrv1.Machine) (end time.Time, ok bool) {
+	ttl := p.GetSpec().GetMachineTtl()
+	if ttl == nil || !Served(m) {
+		return time.Time{}, false
+	}
+	return m.GetStatus().GetLaunchedAt().AsTime().Add(ttl.AsDuration()), true
+}
