@@ -205,6 +205,7 @@ func (f *flow) approval(path string, a *provisionrv1.Approval) {
 var triggerEvents = []string{
 	"PoolReady", "PoolScaled", "MachineReady", "MachineDegraded", "MachineFailed", "MachineDraining", "ProofFailed", "ProofRecovered",
 	"DriftRepaired", "RolloutHalted", "RolloutUndone", "SecretChanged", "BackupFailing", "WorkflowSucceeded", "WorkflowFailed",
+	"PoolExpiring", "DemandUnknown",
 }
 
 func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
