@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/confirm"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/internal/porttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -38,14 +39,7 @@ func TestProbe(t *testing.T) {
 		}
 	}()
 	port := uint32(l.Addr().(*net.TCPAddr).Port)
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	none := uint32(closed.Addr().(*net.TCPAddr).Port)
-	if err := closed.Close(); err != nil {
-		t.Fatal(err)
-	}
+	none := uint32(porttest.Reserve(t))
 	t.Cleanup(func() { _ = l.Close() })
 	a := in.Ask(t, &agentv1.Ask{Id: "p", Kind: &agentv1.Ask_Probe{Probe: &agentv1.Probe{Address: "127.0.0.1", Ports: []uint32{port, none}}}})
 	got := a.GetReached().GetReached()

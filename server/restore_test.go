@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -67,7 +68,7 @@ func (c *trio) join(name string) *running {
 	config := Config{
 		Name: name, DataDir: c.t.TempDir(), CacheDir: c.t.TempDir(), AgentDir: c.agents, Advertise: "127.0.0.1",
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
-		Ports:    Ports{API: freePort(c.t), Agent: freePort(c.t), Member: freePort(c.t), DNS: freePort(c.t)},
+		Ports:    Ports{API: porttest.Reserve(c.t), Agent: porttest.Reserve(c.t), Member: porttest.Reserve(c.t), DNS: porttest.Reserve(c.t)},
 		Admin:    func(admin Credentials) error { c.admin = admin; return nil },
 		patience: c.patience, NonVoting: c.nonVoting,
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,19 +17,9 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
-
-// freePort returns a port that nobody listens on.
-func freePort(t *testing.T) uint16 {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return uint16(l.Addr().(*net.TCPAddr).Port)
-}
 
 // TestRun has one member begin a cluster, and uses what it is composed of.
 func TestRun(t *testing.T) {
@@ -44,7 +33,7 @@ func TestRun(t *testing.T) {
 	c := Config{
 		Name: "a", DataDir: t.TempDir(), CacheDir: t.TempDir(), AgentDir: agents, Advertise: "127.0.0.1", Bootstrap: true,
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
-		Ports: Ports{API: freePort(t), Agent: freePort(t), Member: freePort(t), DNS: freePort(t)},
+		Ports: Ports{API: porttest.Reserve(t), Agent: porttest.Reserve(t), Member: porttest.Reserve(t), DNS: porttest.Reserve(t)},
 		Admin: func(c Credentials) error { credentialed <- c; return nil }, Ready: func() { close(ready) },
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -17,6 +17,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/internal/porttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -43,14 +44,7 @@ func TestQuestions(t *testing.T) {
 	}))
 	defer server.Close()
 	port := netip.MustParseAddrPort(server.Listener.Addr().String()).Port()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed := netip.MustParseAddrPort(free.Addr().String()).Port()
-	if err := free.Close(); err != nil {
-		t.Fatal(err)
-	}
+	closed := porttest.Reserve(t)
 	x := New(&h)
 	x.lookup = func(_ context.Context, name string) ([]netip.Addr, error) {
 		if name != "db.example" {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -57,26 +56,6 @@ func program(t *testing.T, name string) string {
 	}
 	t.Fatalf("%s is not installed: make test-prerequisites installs it", name)
 	return ""
-}
-
-// freePort returns a port of the loopback address that is free for UDP and TCP.
-func freePort(t *testing.T) uint16 {
-	t.Helper()
-	for range 100 {
-		l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(loopback, 0)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		at := l.Addr().(*net.TCPAddr).AddrPort()
-		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
-		_ = l.Close()
-		if err == nil {
-			_ = c.Close()
-			return at.Port()
-		}
-	}
-	t.Fatal("no port is free for UDP and TCP")
-	return 0
 }
 
 // write writes a file of a test and returns its path.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/porttest"
 )
 
 // identity is what the servers say of themselves, and cookieSecret what makes their cookies, in hexadecimal: all have the
@@ -22,7 +23,7 @@ const (
 // nsd runs an NSD that serves copies of the zones.
 func nsd(t *testing.T, zones []*zone.Zone) *daemon {
 	t.Helper()
-	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, freePort(t))
+	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, porttest.Reserve(t))
 	var conf strings.Builder
 	fmt.Fprintf(&conf, nsdServer, dir, addr.Addr(), addr.Port(), identity, cookieSecret)
 	for i, z := range zones {
@@ -59,7 +60,7 @@ remote-control:
 // knot runs a Knot that serves copies of the zones.
 func knot(t *testing.T, zones []*zone.Zone) *daemon {
 	t.Helper()
-	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, freePort(t))
+	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, porttest.Reserve(t))
 	var conf strings.Builder
 	fmt.Fprintf(&conf, knotServer, dir, addr.Addr(), addr.Port(), identity, cookieSecret)
 	conf.WriteString("zone:\n")

@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/transfer"
 	"github.com/provisionr/provisionr/dnsserver/tsig"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/porttest"
 )
 
 const (
@@ -46,7 +47,7 @@ func follow(t *testing.T, names ...string) []secondary {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, secondary{name: name, addr: netip.AddrPortFrom(loopback, freePort(t)), key: key})
+		all = append(all, secondary{name: name, addr: netip.AddrPortFrom(loopback, porttest.Reserve(t)), key: key})
 	}
 	return all
 }

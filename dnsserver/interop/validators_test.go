@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/transfer"
 	"github.com/provisionr/provisionr/dnsserver/tsig"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/porttest"
 )
 
 // world is our server with one zone of each kind, and the keys of the signed ones.
@@ -210,7 +211,7 @@ func TestUnbound(t *testing.T) {
 // unbound runs a resolver that knows our server and the anchors of the zones.
 func unbound(t *testing.T, w world, keys map[string]*dnssec.Key) netip.AddrPort {
 	t.Helper()
-	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, freePort(t))
+	dir, addr := t.TempDir(), netip.AddrPortFrom(loopback, porttest.Reserve(t))
 	var conf strings.Builder
 	fmt.Fprintf(&conf, unboundServer, dir, addr.Addr(), addr.Port())
 	for _, key := range keys {

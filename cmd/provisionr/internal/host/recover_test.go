@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/provisionr/provisionr/internal/porttest"
 )
 
 // site is a cluster whose servers are processes, which are killed and repaired as an operator would.
@@ -66,7 +68,7 @@ func (s *site) data(name string) string { return filepath.Join(s.dir, name) }
 // add starts one more server. The first creates the cluster and the others join it.
 func (s *site) add(name string, flags ...string) {
 	s.Helper()
-	p := &process{flags: []string{"--api-port", port(freePort(s.T)), "--agent-port", port(freePort(s.T)), "--member-port", port(freePort(s.T)), "--dns-port", port(freePort(s.T))}}
+	p := &process{flags: []string{"--api-port", port(porttest.Reserve(s.T)), "--agent-port", port(porttest.Reserve(s.T)), "--member-port", port(porttest.Reserve(s.T)), "--dns-port", port(porttest.Reserve(s.T))}}
 	command := []string{"cluster", "init"}
 	for _, other := range s.servers {
 		if other.Cmd != nil {

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/porttest"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server"
@@ -42,7 +42,7 @@ func startCluster(t *testing.T) *cluster {
 	c := server.Config{
 		Name: "a", DataDir: t.TempDir(), CacheDir: t.TempDir(), AgentDir: agents, Advertise: "127.0.0.1", Bootstrap: true,
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
-		Ports: server.Ports{API: freePort(t), Agent: freePort(t), Member: freePort(t), DNS: freePort(t)},
+		Ports: server.Ports{API: porttest.Reserve(t), Agent: porttest.Reserve(t), Member: porttest.Reserve(t), DNS: porttest.Reserve(t)},
 		Admin: func(c server.Credentials) error { admin <- c; return nil }, Ready: func() { close(ready) }, Simulate: simulate,
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -62,15 +62,6 @@ func startCluster(t *testing.T) *cluster {
 	}
 	conn := dialAdmin(t, c.Ports.API, <-admin)
 	return &cluster{t, provisionrv1.NewClusterServiceClient(conn), provisionrv1.NewManifestServiceClient(conn), provisionrv1.NewPoolServiceClient(conn)}
-}
-
-func freePort(t *testing.T) uint16 {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return uint16(l.Addr().(*net.TCPAddr).Port)
 }
 
 func dialAdmin(t *testing.T, port uint16, c server.Credentials) *grpc.ClientConn {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/porttest"
 	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
@@ -34,7 +34,7 @@ type member struct {
 // their files in the folder machines.
 func start(t *testing.T, dir, machines string) *member {
 	t.Helper()
-	m := &member{T: t, ports: freePorts(t)}
+	m := &member{T: t, ports: server.Ports{API: porttest.Reserve(t), Agent: porttest.Reserve(t), Member: porttest.Reserve(t), DNS: porttest.Reserve(t)}}
 	agents := t.TempDir()
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
 		if err := os.WriteFile(filepath.Join(agents, name), []byte(name), 0o755); err != nil {
@@ -69,19 +69,6 @@ func start(t *testing.T, dir, machines string) *member {
 	}
 	m.context(filepath.Join(dir, "identity"))
 	return m
-}
-
-func freePorts(t *testing.T) (p server.Ports) {
-	t.Helper()
-	for _, port := range []*uint16{&p.API, &p.Agent, &p.Member, &p.DNS} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		*port = l.Addr().(*net.TCPAddr).AddrPort().Port()
-	}
-	return p
 }
 
 // context has the command line show the server's own certificate: those of users end within a year.
