@@ -65,7 +65,7 @@ func (p *Prover) dataNodeName(ctx context.Context, address string, h *installati
 		return ""
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	if _, err := io.WriteString(conn, "GET /jmx?get=Hadoop:service=DataNode,name=DataNodeInfo::DatanodeHostname HTTP/1.0\r\n\r\n"); err != nil {
+	if _, err := io.WriteString(conn, "GET /jmx?get=Hadoop:service=DataNode,name=DataNodeInfo::DatanodeHostname HTTP/1.0\r\nHost: localhost\r\n\r\n"); err != nil {
 		return ""
 	}
 	answer, err := io.ReadAll(io.LimitReader(conn, maxJMX))

@@ -56,3 +56,18 @@ func TestSharedKernel(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestSkipInContainers(t *testing.T) {
+	c := newCluster(t)
+	c.cloud("amazon", &fakeCloud{offer: twoChoices()})
+	for provider, want := range map[string]int{"local": 1, "amazon": 2} {
+		o := poolAt("on-"+provider, 1, provider)
+		o.GetPool().Spec.SkipInContainers = true
+		o.GetPool().Spec.Sysctl = map[string]string{"vm.swappiness": "1", "net.ipv4.ip_forward": "1"}
+		_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+		c.ok(err)
+		if got := c.store.Read().Pool("on-" + provider).GetSpec().GetSysctl(); len(got) != want {
+			t.Errorf("%s has %v", provider, got)
+		}
+	}
+}

@@ -42,7 +42,7 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 	if err != nil {
 		return nil, err
 	}
-	after, err := s.Future(auth.CallerOf(ctx), applyObjects(req.Objects))
+	after, err := s.Future(auth.CallerOf(ctx), applyObjects(snapshot, req.Objects))
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if err != nil {
 		return nil, err
 	}
-	cmd := applyObjects(req.Objects)
+	cmd := applyObjects(snapshot, req.Objects)
 	after, refused := s.Future(auth.CallerOf(ctx), cmd)
 	if refused != nil {
 		// What is refused is still proposed: a request that was applied before is answered as it was then.
@@ -92,7 +92,8 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 }
 
 // applyObjects is the command that applies what a manifest holds.
-func applyObjects(objects []*provisionrv1.Object) *raftlogv1.ApplyObjects {
+func applyObjects(snapshot *state.Snapshot, objects []*provisionrv1.Object) *raftlogv1.ApplyObjects {
+	objects = spec.FitContainers(objects, snapshot.Provider)
 	cmd := &raftlogv1.ApplyObjects{Objects: withoutOutputFields(objects)}
 	for range objects {
 		cmd.Uids = append(cmd.Uids, newID())

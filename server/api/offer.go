@@ -76,7 +76,7 @@ func (b *base) ask(ctx context.Context, snapshot *state.Snapshot, objects []*pro
 		})
 	}
 	running.Wait()
-	b.apart(ctx, objects, asked)
+	b.apart(ctx, snapshot, objects, asked)
 	return refusal(asked)
 }
 

@@ -78,7 +78,7 @@ func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, 
 	if _, err := admit(snapshot, objects); err != nil {
 		return nil, err
 	}
-	return s.Future(caller, applyObjects(objects))
+	return s.Future(caller, applyObjects(snapshot, objects))
 }
 
 // previewed are the pools that an answer is about, by name.

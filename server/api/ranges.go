@@ -41,7 +41,7 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 
 // apart refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
 // reported the range, which would leave their machines waiting forever.
-func (b *base) apart(ctx context.Context, objects []*provisionrv1.Object, asked []*inquiry) {
+func (b *base) apart(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, asked []*inquiry) {
 	for _, q := range asked {
 		n := q.completed
 		if n == nil || len(q.change.Errors) > 0 {
@@ -51,7 +51,7 @@ func (b *base) apart(ctx context.Context, objects []*provisionrv1.Object, asked 
 		with := append(slices.DeleteFunc(slices.Clone(objects), func(o *provisionrv1.Object) bool {
 			return o.GetNetwork().GetMetadata().GetName() == name
 		}), object(n))
-		if _, err := b.Future(auth.CallerOf(ctx), applyObjects(with)); err != nil {
+		if _, err := b.Future(auth.CallerOf(ctx), applyObjects(snapshot, with)); err != nil {
 			q.fail(errs.Invalid, "%s: addresses must be unique in a cluster; use another network, or set a distinct cidr and subnets on each", err)
 			continue
 		}

@@ -1,0 +1,106 @@
+package prove
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/host/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const yarnSite = `<configuration>
+  <property>
+    <name>yarn.nodemanager.disk-health-checker.max-disk-utilization-per-disk-percentage</name>
+    <value>${most}</value>
+  </property>
+  <property name="most" value="100"/>
+  <!-- <property name="most" value="-1"/> -->
+  <property name="yarn.nodemanager.address" value="0.0.0.0:8041"/>
+</configuration>`
+
+// hadoopWorld has a healthy NameNode and NodeManager. Its getent prints the file getent/DATABASE.
+func hadoopWorld(t *testing.T) (*world, *desired.State) {
+	w, s := newWorld(t), state()
+	s.Pool.HadoopConfig = "/etc/hadoop"
+	s.Pool.Services = []*agentv1.Service{{Name: "nn.service"}, {Name: "nm.service"}}
+	for i, service := range s.Pool.Services {
+		w.host.Units.(*hosttest.Units).Set(service.Name, host.Unit{Active: "active", MainPID: 7 + i})
+	}
+	for name, content := range map[string]string{
+		"etc/hadoop/core-site.xml": "", "etc/hadoop/yarn-site.xml": yarnSite,
+		"proc/7/cmdline":         "java\x00org.apache.hadoop.hdfs.server.namenode.NameNode\x00",
+		"proc/8/cmdline":         "java\x00org.apache.hadoop.yarn.server.nodemanager.NodeManager\x00",
+		"proc/7/limits":          "Max processes   unlimited  unlimited  processes\nMax open files  32768  32768  files\n",
+		"proc/sys/vm/swappiness": "1\n",
+		"sys/kernel/mm/transparent_hugepage/enabled": "always madvise [never]\n",
+		"getent/hosts":  "10.0.0.1  zk-1.example.internal zk-1\n10.0.0.2  zk-2.example.internal\n",
+		"getent/ahosts": "10.0.0.1  STREAM zk-1.example.internal\n10.0.0.2  STREAM zk-2.example.internal\n",
+	} {
+		w.write(t, name, content)
+	}
+	for _, database := range []string{"hosts", "ahosts"} {
+		w.host.Commands.(*hosttest.Commands).On("getent "+database, func(hosttest.Call) (host.Result, error) {
+			out, err := w.host.ReadFile("/getent/" + database)
+			return host.Result{Stdout: out}, err
+		})
+	}
+	return w, s
+}
+
+func TestHadoopInstallation(t *testing.T) {
+	file := func(name, content string) func(*world, *desired.State) {
+		return func(w *world, _ *desired.State) { w.write(t, name, content) }
+	}
+	drop := func(addresses ...string) func(*world, *desired.State) {
+		return func(w *world, _ *desired.State) {
+			for _, address := range addresses {
+				w.ports[address] = port{err: os.ErrDeadlineExceeded}
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		spoil        func(*world, *desired.State)
+		fails, found string
+	}{
+		"healthy":          {drop(), "", ""},
+		"a peer is down":   {drop("10.0.0.2:8041", "10.0.0.2:7446"), "", ""},
+		"a filtered port":  {drop("10.0.0.2:8041"), "ports", "zk-2:8041"},
+		"no reverse name":  {file("getent/hosts", "10.0.0.1 zk-1.example.internal\n"), "namenode", "cannot be resolved (ip=10.0.0.2, hostname=10.0.0.2)"},
+		"no way back":      {file("getent/ahosts", "10.0.0.1 STREAM\n"), "namenode", "Datanode denied communication"},
+		"short name first": {file("getent/hosts", "10.0.0.1 zk-1 zk-1.example.internal\n"), "java namenode", "getCanonicalHostName returns zk-1"},
+		"few files":        {file("proc/7/limits", "Max open files  1024  524288  files\n"), "limits", "Too many open files"},
+		"a full disk":      {file("etc/hadoop/yarn-site.xml", strings.Replace(yarnSite, "100", "-1", 1)), "disk", "local-dirs usable space"},
+		"huge pages":       {file("sys/kernel/mm/transparent_hugepage/enabled", "[always] never\n"), "hugepages", "always"},
+		"swappiness":       {file("proc/sys/vm/swappiness", "60\n"), "swappiness", "60"},
+		"open to all":      {func(_ *world, s *desired.State) { s.Pool.Firewall.Rules[0].Ports[0].Last = 8020 }, "exposure", "port 8020 of the NameNode"},
+	} {
+		w, s := hadoopWorld(t)
+		c.spoil(w, s)
+		var fails, found []string
+		for _, p := range runProofs(t.Context(), "m-1", w.hadoopInstallation(t.Context(), s)) {
+			if p.State != yes {
+				fails, found = append(fails, strings.TrimPrefix(p.Assumption, "hadoop.")), append(found, p.Found)
+			}
+		}
+		if strings.Join(fails, " ") != c.fails || !strings.Contains(strings.Join(found, " "), c.found) {
+			t.Errorf("%s: %q fail with %q", name, fails, found)
+		}
+	}
+}
+
+func FuzzHadoopSite(f *testing.F) {
+	f.Add(yarnSite)
+	f.Add(`<property name="fs.defaultFS" value="hdfs://${fs.defaultFS}:99999"/>`)
+	f.Fuzz(func(t *testing.T, xml string) {
+		c := site{}
+		c.parse(xml)
+		for _, of := range hadoopPorts {
+			if port, master := c.port(of), c.master(of.daemon); port > 65535 || len(master) > 21*len(xml) {
+				t.Errorf("%s is at %s:%d", of.property, master, port)
+			}
+		}
+	})
+}

@@ -1,0 +1,18 @@
+package file
+
+import (
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestMembersOfAnotherPool(t *testing.T) {
+	c := newContents(&desired.State{
+		Machine: &agentv1.MachineComponent{Pool: "web", Index: 2},
+		Members: map[string][]*agentv1.Member{"db": {{Name: "db-1", Index: 1}, {Name: "db-2", Index: 2, Leaving: true}, {Name: "db-3", Index: 3}}},
+	})
+	if got, _, err := c.render(t.Context(), "/etc/peers", `{{ join (members "db") "," }}`); err != nil || string(got) != "db-1,db-3" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
