@@ -51,7 +51,8 @@ if [ -z "$want" ]; then
 fi
 mkdir -p "$dir"
 try=0 wait=1
-while :; do
+# The package provisionr-agent saves the download if it has the right version.
+until cp "$root/usr/bin/provisionr-agent" "$part" 2>/dev/null && good "$part"; do
 	for e in $endpoints; do
 		try=$((try + 1))
 		beacon "agent-download try $try"

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 
 	"github.com/provisionr/provisionr/cloudinit"
 )
@@ -173,3 +174,18 @@ func TestBootstrapWithWget(t *testing.T) {
 }
 
 const agentPath = "/usr/local/lib/provisionr/provisionr-agent"
+
+func TestBootstrapUsesAPackagedAgentOfTheRightVersion(t *testing.T) {
+	for packaged, downloads := range map[string]int{"the agent": 0, "an older agent": 1} {
+		server := newBootServer(t, func(w http.ResponseWriter, _ int) { _, _ = w.Write([]byte("the agent")) })
+		root := machine(t, "the agent", server.endpoint())
+		if err := os.CopyFS(root, fstest.MapFS{"usr/bin/provisionr-agent": {Data: []byte(packaged)}}); err != nil {
+			t.Fatal(err)
+		}
+		boot(t, root)
+		server.Close()
+		if got, err := os.ReadFile(filepath.Join(root, agentPath)); string(got) != "the agent" || server.gets != downloads {
+			t.Errorf("with %s: installed %q after %d downloads, %v", packaged, got, server.gets, err)
+		}
+	}
+}

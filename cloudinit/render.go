@@ -55,8 +55,9 @@ func Render(s Seed) ([]byte, error) {
 	b.WriteString("#cloud-config\n")
 	b.WriteString("hostname: '" + hostname + "'\n")
 	b.WriteString("fqdn: '" + s.FQDN + "'\n")
-	// The agent owns /etc/hosts and the accounts; generating locales and RSA keys costs seconds.
-	b.WriteString("manage_etc_hosts: false\nlocale: false\nssh_genkeytypes: [ed25519]\n")
+	// The agent owns /etc/hosts and the accounts; generating locales and RSA keys costs seconds. The schema of cloud-init 22
+	// accepts only a string as the locale.
+	b.WriteString("manage_etc_hosts: false\nlocale: 'false'\nssh_genkeytypes: [ed25519]\n")
 	b.WriteString("package_update: false\npackage_upgrade: false\n")
 	b.WriteString("write_files:\n")
 	for _, f := range files {

@@ -37,7 +37,7 @@ type document struct {
 	Hostname       string   `yaml:"hostname"`
 	FQDN           string   `yaml:"fqdn"`
 	ManageEtcHosts bool     `yaml:"manage_etc_hosts"`
-	Locale         bool     `yaml:"locale"`
+	Locale         string   `yaml:"locale"`
 	SSHGenKeyTypes []string `yaml:"ssh_genkeytypes"`
 	PackageUpdate  bool     `yaml:"package_update"`
 	PackageUpgrade bool     `yaml:"package_upgrade"`
