@@ -22,6 +22,10 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	if err != nil {
 		return api.Adoption{}, err
 	}
+	beacon, err := s.ca.BeaconToken(id, m.GetStatus().GetAttempt())
+	if err != nil {
+		return api.Adoption{}, err
+	}
 	certificate, err := s.id.store.Certificate()
 	if err != nil {
 		return api.Adoption{}, err
@@ -35,7 +39,7 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 		host = s.config.Advertise
 	}
 	url := "https://" + net.JoinHostPort(host, strconv.Itoa(int(s.config.Ports.API))) + boot.AdoptPath + id
-	return api.Adoption{URL: url, Pin: pki.SPKIPin(leaf), Token: token}, nil
+	return api.Adoption{URL: url, Pin: pki.SPKIPin(leaf), Token: token, BeaconToken: beacon}, nil
 }
 
 // adoptScript renders the script from the committed launch request.
@@ -56,10 +60,5 @@ func (s *Server) adoptScript(m *provisionrv1.Machine) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	seed := request.GetSeed()
-	return cloudinit.Adopt(cloudinit.Seed{
-		ClusterID: request.GetClusterId(), MachineID: request.GetMachineId(), Attempt: request.GetAttempt(), JoinToken: join,
-		BeaconToken: beacon, FQDN: request.GetFqdn(), CAPins: seed.GetCaPins(), APIEndpoints: seed.GetApiEndpoints(),
-		AgentEndpoints: seed.GetAgentEndpoints(), AgentSHA256: seed.GetAgentSha256(),
-	})
+	return cloudinit.Adopt(boot.Seed(request, join, beacon))
 }

@@ -20,6 +20,8 @@ type Adoption struct {
 	Pin string
 	// Token is the machine's one-time join token.
 	Token string
+	// BeaconToken lets the machine report the progress of its boot.
+	BeaconToken string
 }
 
 func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {

@@ -1,12 +1,14 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -56,4 +58,30 @@ func seedOf(seed *provisionrv1.Seed, snapshot *state.Snapshot, pool *provisionrv
 		CAPins: seed.GetCaPins(), APIEndpoints: seed.GetApiEndpoints(), AgentEndpoints: seed.GetAgentEndpoints(),
 		AgentSHA256: seed.GetAgentSha256(),
 	}
+}
+
+// GetUserData reveals real tokens only where AdoptMachine would.
+func (s *machineService) GetUserData(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.GetUserDataResponse, error) {
+	m, err := s.find(ctx, req.Consistency, req.Name)
+	if err != nil {
+		return nil, err
+	}
+	launch := m.GetStatus().GetLaunch()
+	if launch.GetSeed() == nil {
+		return nil, errs.New(errs.Conflict, "cannot render the user-data of %s: it has no launch request", req.Name).
+			WithHint("`provisionr why %s` shows its state", req.Name)
+	}
+	snapshot := s.State.Read()
+	tokens := Adoption{Token: "REDACTED-JOIN-TOKEN", BeaconToken: "REDACTED-BEACON-TOKEN"}
+	redacted := adoptable(snapshot, m) != nil || m.GetStatus().GetAddress() == ""
+	if !redacted {
+		if tokens, err = s.Adoption(snapshot, m); err != nil {
+			return nil, err
+		}
+	}
+	data, err := cloudinit.Render(boot.Seed(launch, tokens.Token, tokens.BeaconToken))
+	if err != nil {
+		return nil, err
+	}
+	return &provisionrv1.GetUserDataResponse{UserData: string(data), Redacted: redacted}, nil
 }

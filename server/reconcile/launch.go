@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -78,12 +79,7 @@ func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "cannot derive the beacon token of %s: %w", request.GetMachineId(), err)
 	}
-	seed := request.GetSeed()
-	data, err := cloudinit.Render(cloudinit.Seed{
-		ClusterID: request.GetClusterId(), MachineID: request.GetMachineId(), Attempt: request.GetAttempt(), JoinToken: join,
-		BeaconToken: beacon, FQDN: request.GetFqdn(), CAPins: seed.GetCaPins(), APIEndpoints: seed.GetApiEndpoints(),
-		AgentEndpoints: seed.GetAgentEndpoints(), AgentSHA256: seed.GetAgentSha256(),
-	})
+	data, err := cloudinit.Render(boot.Seed(request, join, beacon))
 	if err != nil {
 		return nil, provider.Errorf(provider.Invalid, "cannot launch %s: %w", request.GetMachineId(), err)
 	}

@@ -1,0 +1,16 @@
+package boot
+
+import (
+	"github.com/provisionr/provisionr/cloudinit"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Seed combines a committed launch request and its tokens into the input of the user-data.
+func Seed(request *provisionrv1.LaunchRequest, joinToken, beaconToken string) cloudinit.Seed {
+	seed := request.GetSeed()
+	return cloudinit.Seed{
+		ClusterID: request.GetClusterId(), MachineID: request.GetMachineId(), Attempt: request.GetAttempt(), JoinToken: joinToken,
+		BeaconToken: beaconToken, FQDN: request.GetFqdn(), CAPins: seed.GetCaPins(), APIEndpoints: seed.GetApiEndpoints(),
+		AgentEndpoints: seed.GetAgentEndpoints(), AgentSHA256: seed.GetAgentSha256(),
+	}
+}

@@ -1,0 +1,149 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// history returns the machine's events in log order, with the steps from other records inserted by their time.
+func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
+	var own, previous, requests []*provisionrv1.Event
+	for e := range s.Events(0) {
+		switch reason := e.GetReason(); {
+		case e.GetMachine() == m.GetMetadata().GetName():
+			own = append(own, e)
+		case e.GetPool() != m.GetSpec().GetPool():
+		case reason == "PoolCreated" && len(own) == 0:
+			previous, requests = nil, []*provisionrv1.Event{e} // Earlier events concern another pool of this name.
+		case reason == "PoolChanged", reason == "PoolScaled":
+			requests = append(requests, e)
+		case len(own) == 0 && e.GetSlot() == m.GetSpec().GetSlot() && explainsDeparture(reason):
+			previous = append(slices.DeleteFunc(previous, func(p *provisionrv1.Event) bool { return p.GetMachine() != e.GetMachine() }), e)
+		}
+	}
+	var steps []*step
+	for _, e := range previous {
+		steps = append(steps, eventStep(e, "request", "previous machine "+e.GetMachine()+": "+e.GetMessage()))
+	}
+	if len(own) == 0 || own[0].GetReason() != "MachineCreated" {
+		steps = append(steps, &step{Stage: "request", Time: m.GetMetadata().GetCreated(), Text: fmt.Sprintf(
+			"the machine was created for generation %d of pool %s; its earliest events have expired", m.GetSpec().GetPoolGeneration(), m.GetSpec().GetPool())})
+	}
+	for _, e := range own {
+		steps = append(steps, eventStep(e, stageOf(e.GetReason()), e.GetMessage()))
+	}
+	for _, more := range slices.Concat(generations(s, m, requests), launch(m), tasks(s, m)) {
+		at := slices.IndexFunc(steps, func(other *step) bool {
+			if other.Index != 0 && more.Index != 0 {
+				return other.Index > more.Index
+			}
+			return other.Time.AsTime().After(more.Time.AsTime())
+		})
+		if at < 0 {
+			at = len(steps)
+		}
+		steps = slices.Insert(steps, at, more)
+	}
+	return steps
+}
+
+func explainsDeparture(reason string) bool {
+	return slices.Contains([]string{"MachineDeleting", "ReplacementAsked", "MachineNotice", "MachineFailed", "MachineDraining", "MachineTerminating"}, reason)
+}
+
+func stageOf(reason string) string {
+	switch reason {
+	case "MachineCreated", "MachineAdopted", "MachineDeleting", "ReplacementAsked", "ReplacementCancelled":
+		return "request"
+	case "MachineLaunching":
+		return "launch"
+	case "MachineBooting", "MachineJoining", "MachineJoined", "MachineConnected", "MachineConverging", "RebootBegun", "RebootDone":
+		return "boot"
+	case "GenerationReleased", "TurnBegun", "TurnEnded", "DriftRepaired", "ResourceFailed":
+		return "change"
+	case "MachineReady", "MachineDegraded", "ProofFailed", "ProofRecovered":
+		return "proof"
+	}
+	return "event"
+}
+
+func eventStep(e *provisionrv1.Event, stage, text string) *step {
+	return &step{Stage: stage, Text: text, Time: e.GetTime(), Index: e.GetVersion().GetIndex(), By: user(e.GetCaller()), Warning: e.GetWarning()}
+}
+
+// user returns the name of a caller, or "" for a server or an agent.
+func user(c *provisionrv1.Caller) string {
+	if c.GetKind() != "user" {
+		return ""
+	}
+	return c.GetName()
+}
+
+// generations describes the generation that the machine was created for, and the later ones up to the one that it should run.
+// A revision stores no log index, so that comes from the event with the same commit time.
+func generations(s *state.Snapshot, m *provisionrv1.Machine, requests []*provisionrv1.Event) []*step {
+	pool, first := m.GetSpec().GetPool(), m.GetSpec().GetPoolGeneration()
+	last := m.GetStatus().GetAgent().GetPoolGeneration()
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+		last = state.Wanted(s.Pool(pool), m)
+	}
+	var steps []*step
+	for r := range s.Revisions(pool) {
+		if r.GetGeneration() < first || r.GetGeneration() > max(first, last) {
+			continue
+		}
+		next := &step{Stage: "change", Time: r.GetAt(), By: user(r.GetCaller()), Text: "pool " + pool + " was applied"}
+		if r.GetGeneration() == first {
+			next.Stage = "request"
+		}
+		if i := slices.IndexFunc(requests, func(e *provisionrv1.Event) bool { return e.GetTime().AsTime().Equal(r.GetAt().AsTime()) }); i >= 0 {
+			next.Text, next.Index = requests[i].GetMessage(), requests[i].GetVersion().GetIndex()
+		}
+		next.Text += fmt.Sprintf(" (generation %d, size %d)", r.GetGeneration(), r.GetSpec().GetSize())
+		steps = append(steps, next)
+	}
+	return steps
+}
+
+// launch describes the latest request to the provider, if there was one.
+func launch(m *provisionrv1.Machine) []*step {
+	status := m.GetStatus()
+	if status.GetLaunch() == nil {
+		return nil
+	}
+	os, choice := m.GetSpec().GetOs(), status.GetLaunch().GetChoice()
+	parts := []string{fmt.Sprintf("provider %s was asked for %s %s", m.GetSpec().GetProvider(), os.GetDistribution(), os.GetRelease())}
+	for _, detail := range [][2]string{
+		{"image", cmp.Or(choice.GetImageName(), choice.GetImage())}, {"type", cmp.Or(choice.GetTypeName(), choice.GetType())},
+		{"pricing", choice.GetPriceClass()}, {"zone", choice.GetZone()}, {"subnet", choice.GetSubnet()},
+		{"address", status.GetLaunch().GetAddress()}, {"and returned instance", status.GetProviderId()},
+	} {
+		if detail[1] != "" {
+			parts = append(parts, detail[0]+" "+detail[1])
+		}
+	}
+	return []*step{{Stage: "launch", Time: status.GetLaunchedAt(), Text: strings.Join(parts, ", ")}}
+}
+
+// tasks describes the workflow steps that started on the machine.
+func tasks(s *state.Snapshot, m *provisionrv1.Machine) []*step {
+	var steps []*step
+	for run := range s.Runs() {
+		for _, begun := range run.GetSteps() {
+			for _, task := range begun.GetMachines() {
+				if task.GetId() == m.GetMetadata().GetName() && task.GetStarted() != nil {
+					steps = append(steps, &step{
+						Stage: "task", Time: task.GetStarted(), By: user(run.GetStarter()), Warning: task.GetState() == "failed" || task.GetState() == "unknown",
+						Text: fmt.Sprintf("workflow run %s, step %s: %s", run.GetMetadata().GetName(), begun.GetName(), task.GetState()),
+					})
+				}
+			}
+		}
+	}
+	return steps
+}

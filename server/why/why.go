@@ -1,0 +1,123 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+type step = provisionrv1.ExplanationStep
+
+// maxSteps bounds an explanation. A longer one keeps its first firstSteps steps and its end.
+const (
+	maxSteps   = 200
+	firstSteps = 30
+)
+
+// Machine explains a machine of the snapshot.
+func Machine(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.MachineExplanation {
+	steps := append(history(s, m), proofs(s, m)...)
+	if extra := len(steps) - maxSteps; extra > 0 {
+		steps = slices.Replace(steps, firstSteps, firstSteps+extra+1, &step{
+			Stage: "event", Text: fmt.Sprintf("%d steps are left out: see `provisionr events --machine %s`", extra+1, m.GetMetadata().GetName()),
+		})
+	}
+	return &provisionrv1.MachineExplanation{
+		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(m), Steps: steps, Remedies: remedies(s, m),
+		Version: s.Version(),
+	}
+}
+
+func summary(m *provisionrv1.Machine) string {
+	status := m.GetStatus()
+	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
+		status.GetSince().AsTime().Format(time.RFC3339)), status.GetReason())
+	switch agent := status.GetAgent(); {
+	case status.GetQuarantined() != "":
+		text += "; it is quarantined: " + status.GetQuarantined()
+	case agent.GetMessage() != "" && !agent.GetConverged() && !strings.Contains(text, agent.GetMessage()):
+		text += "; its agent last reported: " + agent.GetMessage()
+	case !status.GetSessionSeen() && status.GetBootStage() != "":
+		text += "; its boot script last reported: " + status.GetBootStage()
+	}
+	return text
+}
+
+func withReason(text, reason string) string {
+	if reason == "" {
+		return text
+	}
+	return text + ": " + reason
+}
+
+// proofs returns one step for all assumptions that hold, and one for each proof that does not.
+func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
+	var steps []*step
+	var proven []string
+	failed := map[string]bool{}
+	for p := range s.Proofs(m.GetMetadata().GetName()) {
+		name := p.GetAssumption()
+		if p.GetObserver() != p.GetMachine() {
+			name += ", checked by " + cmp.Or(s.Machine(p.GetObserver()).GetSpec().GetSlot(), p.GetObserver()) + ","
+		}
+		switch p.GetState() {
+		case provisionrv1.ProofState_PROOF_STATE_PROVEN:
+			proven = append(proven, p.GetAssumption())
+		case provisionrv1.ProofState_PROOF_STATE_FAILED:
+			failed[p.GetAssumption()] = true
+			text := fmt.Sprintf("%s fails: expected %s, found %s", name, p.GetExpected(), p.GetFound())
+			if p.GetRemedy() != "" {
+				text += "; " + p.GetRemedy()
+			}
+			steps = append(steps, &step{Stage: "proof", Text: text, Time: p.GetAt(), Warning: true})
+		default:
+			steps = append(steps, &step{Stage: "proof", Text: withReason(name+" cannot be proven", p.GetFound()), Time: p.GetAt()})
+		}
+	}
+	slices.Sort(proven)
+	if proven = slices.DeleteFunc(slices.Compact(proven), func(name string) bool { return failed[name] }); len(proven) > 0 {
+		steps = slices.Insert(steps, 0, &step{Stage: "proof", Text: "proven at the last check: " + strings.Join(proven, ", ")})
+	}
+	return steps
+}
+
+// remedies name the machine by its ID, because its slot may belong to another machine when the command runs.
+func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy {
+	id, pool, status := m.GetMetadata().GetName(), m.GetSpec().GetPool(), m.GetStatus()
+	remedy := func(command, effect string) *provisionrv1.Remedy {
+		return &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}
+	}
+	var (
+		console = remedy("console "+id, "shows its boot console")
+		logs    = remedy("logs "+id, "shows its agent's log")
+		rollout = remedy("rollout status "+pool, "shows what the pool is waiting for")
+		replace = remedy("machine replace "+id, "replaces it; its data is lost, except on kept disks")
+		audit   = remedy("audit cloud "+m.GetSpec().GetProvider(), "shows what the provider reports")
+	)
+	switch phase := status.GetPhase(); {
+	case phase == provisionrv1.Phase_PHASE_GONE:
+		return nil
+	case phase == provisionrv1.Phase_PHASE_TERMINATING:
+		return []*provisionrv1.Remedy{audit}
+	case status.GetQuarantined() != "":
+		return []*provisionrv1.Remedy{replace}
+	case phase <= provisionrv1.Phase_PHASE_BOOTING && s.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil:
+		return []*provisionrv1.Remedy{remedy("machine adopt "+id+" --address ADDRESS", "prints the command that joins an existing machine")}
+	case phase <= provisionrv1.Phase_PHASE_LAUNCHING:
+		return []*provisionrv1.Remedy{remedy("events --pool "+pool, "shows what delays the launch"), audit}
+	case phase <= provisionrv1.Phase_PHASE_JOINING, phase == provisionrv1.Phase_PHASE_FAILED:
+		return []*provisionrv1.Remedy{console}
+	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
+		return []*provisionrv1.Remedy{console, audit, replace}
+	case phase == provisionrv1.Phase_PHASE_DEGRADED:
+		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again"), replace}
+	case phase != provisionrv1.Phase_PHASE_READY, !status.GetAgent().GetConverged():
+		return []*provisionrv1.Remedy{logs, rollout}
+	}
+	return nil
+}
