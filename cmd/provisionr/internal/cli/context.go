@@ -69,7 +69,8 @@ func newContext(o *options) *cobra.Command {
 			return contexts.Remove(path, args[0])
 		},
 	}
-	return group("context", "Choose the cluster that commands talk to", list, use, remove)
+	use.ValidArgsFunction, remove.ValidArgsFunction = completeContexts, completeContexts
+	return group("context", "Choose the cluster that commands talk to", list, newContextAdd(o), use, remove)
 }
 
 func loadContexts() (string, *contexts.File, error) {

@@ -109,21 +109,6 @@ func TestTableAlignsByCharacters(t *testing.T) {
 	}
 }
 
-func TestPrefixerBoundsLines(t *testing.T) {
-	var out bytes.Buffer
-	p := newPrefixer(&out, true)
-	p.write("a", []byte("one\ntw"))
-	p.write("b", []byte("x"))
-	p.write("a", []byte("o\n"))
-	p.write("b", bytes.Repeat([]byte("y"), maxLine))
-	p.write("a", []byte("end"))
-	p.flush()
-	want := "a: one\na: two\nb: x" + strings.Repeat("y", maxLine) + "\na: end\n"
-	if out.String() != want {
-		t.Errorf("got %d bytes, want %d", out.Len(), len(want))
-	}
-}
-
 func TestSignsAndFields(t *testing.T) {
 	var out bytes.Buffer
 	writeChanges(&out, []*provisionrv1.Change{

@@ -4,6 +4,5 @@
 // and do all I/O through [Streams]. Results go to standard output and diagnostics to standard error, so -o json can be piped.
 //
 // Errors are printed as "provisionr: cannot ...", optionally followed by "hint: ...". Manifest errors use the compiler format
-// "FILE:LINE:COLUMN: ...". The exit code is 0 on success, 1 for an error or a failed proof, 2 for a plan with changes and 130
-// after Ctrl-C. The exec and ssh commands return the remote exit code.
+// "FILE:LINE:COLUMN: ...". The exit codes are stable, and listed in docs/cli.md.
 package cli

@@ -1,11 +1,11 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,8 +21,8 @@ import (
 const maxStdin = 1 << 20
 
 type execFlags struct {
-	stdin   bool
-	timeout time.Duration
+	stdin, group, stream bool
+	timeout              time.Duration
 }
 
 func newExec(o *options) *cobra.Command {
@@ -32,15 +32,23 @@ func newExec(o *options) *cobra.Command {
 		Short: "Run a command on machines, through their agents",
 		Long: `Run a command on a machine (by slot, FQDN or id), on all of a pool (pool/NAME), or on all machines (all).
 
-No shell is involved: use "sh -c" for one. With several machines each line begins with its machine. The exit code is
-the worst one of all; 255 where the command could not be run.`,
+No shell is involved: use "sh -c" for one. With several machines, the command runs on 32 at a time.
+Their output is printed in the order of their names, each line after its machine's name, and a summary
+goes to standard error. The exit code is the highest of all, or 255 if the command could not be run.
+
+Flags go before the selector.`,
 		Example: `  provisionr exec zk-1 -- systemctl status zookeeper
-  provisionr exec pool/zk -- sh -c 'printf srvr | nc localhost 2181'`,
-		Args: cobra.MinimumNArgs(2),
+  provisionr exec pool/zk -- sh -c 'printf srvr | nc localhost 2181'
+  provisionr exec --group all -- uname -r`,
+		ValidArgsFunction: o.completeSelector,
+		Args:              cobra.MinimumNArgs(2),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			command := remoteCommand(args)
 			if len(command) == 0 {
 				return errs.New(errs.Invalid, "cannot run a command: none is given").WithHint("as provisionr exec %s -- uptime", args[0])
+			}
+			if strings.HasPrefix(command[0], "-") {
+				return errs.New(errs.Invalid, "cannot run %s: it looks like a flag", command[0]).WithHint("put flags before %s", args[0])
 			}
 			return runExec(ctx, c, o.streams, f, args[0], command)
 		}),
@@ -49,6 +57,9 @@ the worst one of all; 255 where the command could not be run.`,
 	cmd.Flags().SetInterspersed(false)
 	cmd.Flags().BoolVarP(&f.stdin, "stdin", "i", false, "give the input, at most 1 MiB, to the command")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "kill the command after this time")
+	cmd.Flags().BoolVarP(&f.group, "group", "g", false, "print equal results once, under the names of their machines")
+	cmd.Flags().BoolVar(&f.stream, "stream", false, "print lines as they arrive instead of in order")
+	cmd.MarkFlagsMutuallyExclusive("group", "stream")
 	return cmd
 }
 
@@ -72,81 +83,72 @@ func runExec(ctx context.Context, c *client, s Streams, f execFlags, selector st
 		}
 		request.Stdin = data
 	}
-	stream, err := c.machines.Exec(ctx, request)
+	t, err := resolveTargets(ctx, c, selector)
 	if err != nil {
 		return err
 	}
-	many := selector == "all" || strings.HasPrefix(selector, "pool/")
-	out, failed := newPrefixer(s.Out, many), newPrefixer(s.Err, many)
-	defer out.flush()
-	defer failed.flush()
-	worst := 0
-	for {
-		message, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			if worst != 0 {
-				return exit(worst)
-			}
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		switch e := message.Event.(type) {
-		case *provisionrv1.ExecResponse_Stdout:
-			out.write(message.Machine, e.Stdout)
-		case *provisionrv1.ExecResponse_Stderr:
-			failed.write(message.Machine, e.Stderr)
-		case *provisionrv1.ExecResponse_Exit:
-			worst = max(worst, int(e.Exit))
-		case *provisionrv1.ExecResponse_Error:
-			worst = max(worst, 255)
-			failed.write(message.Machine, []byte("provisionr: "+e.Error+"\n"))
-		}
+	l := ordered
+	switch {
+	case f.group:
+		l = grouped
+	case f.stream:
+		l = interleaved
 	}
+	p := t.printer(s, l)
+	err = execute(ctx, c, request, p)
+	if _, failed := errors.AsType[exit](err); t.many && (err == nil || failed) {
+		fmt.Fprintln(s.Err, p.summary(t.all))
+	}
+	return err
 }
 
-// prefixer puts the machine's name before each of its lines, which come in pieces and mixed with those of others.
-type prefixer struct {
-	w     io.Writer
-	on    bool
-	rest  map[string][]byte
-	order []string
-}
-
-// maxLine bounds a line that is kept back until it ends.
-const maxLine = 64 << 10
-
-func newPrefixer(w io.Writer, on bool) *prefixer {
-	return &prefixer{w: w, on: on, rest: map[string][]byte{}}
-}
-
-func (p *prefixer) write(machine string, data []byte) {
-	if !p.on {
-		p.w.Write(data)
-		return
-	}
-	rest, seen := p.rest[machine]
-	if !seen {
-		p.order = append(p.order, machine)
-	}
-	rest = append(rest, data...)
-	for {
-		line, after, found := bytes.Cut(rest, []byte("\n"))
-		if !found && len(rest) <= maxLine {
-			break
-		}
-		fmt.Fprintf(p.w, "%s: %s\n", machine, line)
-		rest = after
-	}
-	p.rest[machine] = rest
-}
-
-// flush writes lines that have no end.
-func (p *prefixer) flush() {
-	for _, machine := range p.order {
-		if rest := p.rest[machine]; len(rest) > 0 {
-			fmt.Fprintf(p.w, "%s: %s\n", machine, rest)
+// execute runs a command and prints its output. If it fails on a machine, the error is the highest exit code.
+func execute(ctx context.Context, c *client, request *provisionrv1.ExecRequest, p *execPrinter) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.machines.Exec(ctx, request)
+	for err == nil {
+		var message *provisionrv1.ExecResponse
+		if message, err = stream.Recv(); err == nil {
+			err = p.add(message)
 		}
 	}
+	if code := p.finish(); errors.Is(err, io.EOF) {
+		return code
+	}
+	return err
+}
+
+// targets are the names that a selector of several machines is expected to match. The server makes the actual selection.
+type targets struct {
+	many         bool
+	all, running []string
+}
+
+func selectsMany(selector string) bool {
+	return selector == "all" || strings.HasPrefix(selector, "pool/")
+}
+
+func resolveTargets(ctx context.Context, c *client, selector string) (targets, error) {
+	t := targets{many: selectsMany(selector)}
+	if !t.many {
+		return t, nil
+	}
+	_, pool, _ := strings.Cut(selector, "/")
+	list, err := c.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
+	for _, m := range sortedMachines(list.GetMachines()) {
+		if t.all = append(t.all, machineName(m)); m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
+			t.running = append(t.running, machineName(m))
+		}
+	}
+	t.all = slices.Compact(t.all)
+	return t, err
+}
+
+// printer returns a printer that uses the layout if there are several machines.
+func (t targets) printer(s Streams, l layout) *execPrinter {
+	if !t.many {
+		l = verbatim
+	}
+	return newExecPrinter(s, l, t.running)
 }

@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/query"
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
@@ -23,12 +24,28 @@ type resource struct {
 	aliases []string
 	fetch   fetch
 	view    func() view
+	// message is an empty object of the kind.
+	message proto.Message
 }
 
+// manifestKinds are the kinds that manifests declare.
+var manifestKinds = []string{"pools", "zones", "networks", "providers", "users", "vpns", "vpn-peers", "workflows"}
+
 type getFlags struct {
-	output output
-	pool   string
-	gone   bool
+	output         output
+	pool           string
+	gone, watch    bool
+	labels, fields string
+}
+
+func (f *getFlags) registerSelectors(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&f.labels, "selector", "l", "", "only objects with these labels, such as env=prod,tier!=db")
+	cmd.Flags().StringVar(&f.fields, "field-selector", "", "only objects with these fields, such as status.phase!=ready")
+}
+
+// selector is applied by the CLI, because older servers would ignore it and return everything.
+func (f *getFlags) selector(r resource) (query.Selector, error) {
+	return query.NewSelector(r.message.ProtoReflect().Descriptor(), f.labels, f.fields)
 }
 
 func newGet(o *options) *cobra.Command {
@@ -47,10 +64,14 @@ func newGet(o *options) *cobra.Command {
 			ValidArgsFunction: o.completeNames(r),
 		}
 		formats := []string{"table", "wide", "json", "yaml", "name"}
-		if slices.Contains([]string{"pools", "zones", "networks", "providers", "users", "vpns", "vpn-peers", "workflows"}, r.name) {
+		if slices.Contains(manifestKinds, r.name) {
 			formats = append(formats, "manifest")
 		}
 		f.output.register(sub, formats...)
+		f.registerSelectors(sub)
+		if slices.Contains(watchedKinds, r.name) {
+			sub.Flags().BoolVarP(&f.watch, "watch", "w", false, "after listing, print each change until Ctrl-C")
+		}
 		if slices.Contains([]string{"machines", "slots", "events"}, r.name) {
 			sub.Flags().StringVar(&f.pool, "pool", "", "only objects in this pool")
 		}
@@ -63,6 +84,13 @@ func newGet(o *options) *cobra.Command {
 }
 
 func runGet(ctx context.Context, c *client, s Streams, r resource, f getFlags, names []string) error {
+	if f.watch {
+		return runWatch(ctx, c, s, r, f, names)
+	}
+	selector, err := f.selector(r)
+	if err != nil {
+		return err
+	}
 	items, err := r.fetch(ctx, c, f.pool, f.gone)
 	if err != nil {
 		return err
@@ -73,20 +101,16 @@ func runGet(ctx context.Context, c *client, s Streams, r resource, f getFlags, n
 			return err
 		}
 	}
-	v.items, v.single = items, len(names) == 1
+	v.items = slices.DeleteFunc(items, func(m proto.Message) bool { return !selector.Matches(m) })
+	v.single = len(names) == 1
 	return v.print(s, f.output)
 }
 
-// selectByName selects items by name. A machine is also found by its id and FQDN.
+// selectByName selects items by name.
 func selectByName(items []proto.Message, v view, names []string) ([]proto.Message, error) {
 	var out []proto.Message
 	for _, name := range names {
-		i := slices.IndexFunc(items, func(m proto.Message) bool {
-			if machine, ok := m.(*provisionrv1.Machine); ok && (machine.GetMetadata().GetName() == name || machine.GetSpec().GetFqdn() == name) {
-				return true
-			}
-			return v.name(m) == name
-		})
+		i := slices.IndexFunc(items, func(m proto.Message) bool { return v.hasName(m, name) })
 		if i < 0 {
 			return nil, errs.New(errs.NotFound, "cannot find %s %q", v.kind, name)
 		}
@@ -95,26 +119,39 @@ func selectByName(items []proto.Message, v view, names []string) ([]proto.Messag
 	return out, nil
 }
 
-// completeNames completes names from the server; without one there is nothing to complete.
-func (o *options) completeNames(r resource) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		c, err := o.dial()
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		defer c.conn.Close()
-		items, err := r.fetch(cmd.Context(), c, "", false)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		var names []string
-		for _, m := range items {
-			if name := r.view().name(m); strings.HasPrefix(name, prefix) {
-				names = append(names, name)
-			}
-		}
-		return names, cobra.ShellCompDirectiveNoFileComp
+// hasName also accepts a machine's ID and FQDN.
+func (v view) hasName(m proto.Message, name string) bool {
+	machine, ok := m.(*provisionrv1.Machine)
+	return v.name(m) == name || ok && (machine.GetMetadata().GetName() == name || machine.GetSpec().GetFqdn() == name)
+}
+
+// parseObjects reads "KIND [NAME...]" or "KIND/NAME...", which is what -o name prints.
+func parseObjects(args []string) (resource, []string, error) {
+	kind, _, slash := strings.Cut(args[0], "/")
+	r := resourceOf(kind)
+	if r.fetch == nil {
+		return r, nil, errs.New(errs.Invalid, "unknown kind %q", kind).WithHint("use one of: %s", strings.Join(resourceNames(), ", "))
 	}
+	if !slash {
+		args = args[1:]
+	}
+	var names []string
+	for _, arg := range args {
+		name := strings.TrimPrefix(arg, kind+"/")
+		if name == "" || strings.Contains(name, "/") {
+			return r, nil, errs.New(errs.Invalid, "%q does not name one of the %s", arg, r.name).WithHint("name objects of one kind")
+		}
+		names = append(names, name)
+	}
+	return r, names, nil
+}
+
+func resourceNames() []string {
+	var names []string
+	for _, r := range resources() {
+		names = append(names, r.name)
+	}
+	return names
 }
 
 // messages converts a typed slice to []proto.Message.

@@ -11,7 +11,7 @@ import (
 )
 
 func newMachine(o *options) *cobra.Command {
-	return group("machine", "Adopt, reboot, replace or remove a machine", newAdopt(o), newReboot(o), newReplace(o), newRemove(o))
+	return group("machine", "Adopt, reboot, replace or remove a machine", newAdopt(o), newUserData(o), newReboot(o), newReplace(o), newRemove(o))
 }
 
 func newAdopt(o *options) *cobra.Command {

@@ -112,14 +112,7 @@ func (v view) json(w io.Writer) error {
 func (v view) manifest(w io.Writer) error {
 	var objects []*provisionrv1.Object
 	for _, m := range v.items {
-		o := &provisionrv1.Object{}
-		fields := o.ProtoReflect().Descriptor().Fields()
-		for i := range fields.Len() {
-			if fields.Get(i).Message() == m.ProtoReflect().Descriptor() {
-				o.ProtoReflect().Set(fields.Get(i), protoValue(m))
-			}
-		}
-		objects = append(objects, o)
+		objects = append(objects, objectOf(m))
 	}
 	text, err := spec.Manifest(objects...)
 	if err != nil {
@@ -127,6 +120,18 @@ func (v view) manifest(w io.Writer) error {
 	}
 	_, err = w.Write(text)
 	return err
+}
+
+// objectOf wraps a message of any kind in an Object.
+func objectOf(m proto.Message) *provisionrv1.Object {
+	o := &provisionrv1.Object{}
+	fields := o.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if fields.Get(i).Message() == m.ProtoReflect().Descriptor() {
+			o.ProtoReflect().Set(fields.Get(i), protoValue(m))
+		}
+	}
+	return o
 }
 
 func dec[T uint32 | uint64 | int](n T) string { return strconv.FormatUint(uint64(n), 10) }

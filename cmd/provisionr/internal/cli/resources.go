@@ -16,20 +16,20 @@ import (
 // resources are the kinds of `get`, in the order of its help.
 func resources() []resource {
 	return []resource{
-		{"pools", []string{"pool"}, getPools, poolView},
-		{"machines", []string{"machine", "m"}, getMachines, machineView},
-		{"slots", []string{"slot"}, getSlots, slotView},
-		{"zones", []string{"zone"}, getZones, zoneView},
-		{"networks", []string{"network", "net"}, getNetworks, networkView},
-		{"providers", []string{"provider"}, getProviders, providerView},
-		{"vpns", []string{"vpn"}, getVpns, vpnView},
-		{"vpn-peers", []string{"vpn-peer", "vpnpeer", "vpnpeers"}, getVpnPeers, vpnPeerView},
-		{"secrets", []string{"secret"}, getSecrets, secretView},
-		{"workflows", []string{"workflow"}, getWorkflows, workflowView},
-		{"workflow-runs", []string{"workflow-run", "run", "runs"}, getRuns, runView},
-		{"events", []string{"event"}, getEvents, eventView},
-		{"users", []string{"user"}, getUsers, userView},
-		{"tokens", []string{"token"}, getTokens, tokenView},
+		{"pools", []string{"pool"}, getPools, poolView, &provisionrv1.Pool{}},
+		{"machines", []string{"machine", "m"}, getMachines, machineView, &provisionrv1.Machine{}},
+		{"slots", []string{"slot"}, getSlots, slotView, &provisionrv1.Slot{}},
+		{"zones", []string{"zone"}, getZones, zoneView, &provisionrv1.Zone{}},
+		{"networks", []string{"network", "net"}, getNetworks, networkView, &provisionrv1.Network{}},
+		{"providers", []string{"provider"}, getProviders, providerView, &provisionrv1.Provider{}},
+		{"vpns", []string{"vpn"}, getVpns, vpnView, &provisionrv1.Vpn{}},
+		{"vpn-peers", []string{"vpn-peer", "vpnpeer", "vpnpeers"}, getVpnPeers, vpnPeerView, &provisionrv1.VpnPeer{}},
+		{"secrets", []string{"secret"}, getSecrets, secretView, &provisionrv1.SecretInfo{}},
+		{"workflows", []string{"workflow"}, getWorkflows, workflowView, &provisionrv1.Workflow{}},
+		{"workflow-runs", []string{"workflow-run", "run", "runs"}, getRuns, runView, &provisionrv1.WorkflowRun{}},
+		{"events", []string{"event"}, getEvents, eventView, &provisionrv1.Event{}},
+		{"users", []string{"user"}, getUsers, userView, &provisionrv1.User{}},
+		{"tokens", []string{"token"}, getTokens, tokenView, &provisionrv1.Token{}},
 	}
 }
 

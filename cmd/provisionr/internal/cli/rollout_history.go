@@ -107,18 +107,33 @@ too, or the next apply brings the change back.`,
 
 func newDiff(o *options) *cobra.Command {
 	var f output
+	var manifest manifestFlags
 	cmd := &cobra.Command{
-		Use:   "diff POOL [FROM [TO]]",
-		Short: "Compare two generations of a pool",
+		Use:   "diff POOL [FROM [TO]] | diff -f FILE",
+		Short: "Compare two generations of a pool, or a manifest with the cluster",
 		Long: `Compare two generations of a pool. TO defaults to the current generation, and FROM to the one before
 it.
 
-List generations with "provisionr rollout history POOL". To compare a manifest with the cluster, use
-"provisionr plan".`,
-		Args:              cobra.RangeArgs(1, 3),
+List generations with "provisionr rollout history POOL".
+
+With -f, compare a manifest with the cluster as "provisionr plan" does. The exit code is then 2 if
+they differ.`,
+		Args:              cobra.MaximumNArgs(3),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if (len(args) == 0) == (len(manifest.files) == 0) {
+			return errs.New(errs.Invalid, "cannot compare: name either a pool or a manifest").WithHint("see provisionr diff --help")
+		}
+		if len(args) == 0 {
+			objects, err := manifest.read(o.streams)
+			if err != nil {
+				return err
+			}
+			return o.run(func(ctx context.Context, c *client, _ []string) error {
+				return runPlan(ctx, c, o.streams, planFlags{output: f}, objects)
+			})(cmd, args)
+		}
 		var between [2]uint64
 		for i, text := range args[1:] {
 			n, err := strconv.ParseUint(text, 10, 64)
@@ -136,6 +151,7 @@ List generations with "provisionr rollout history POOL". To compare a manifest w
 			return f.message(o.streams.Out, r, func() { writeDiffOf(o.streams.Out, args[0], r) })
 		})(cmd, args)
 	}
+	manifest.register(cmd)
 	f.register(cmd, "text", "json", "yaml")
 	return cmd
 }

@@ -27,6 +27,7 @@ const (
 	exitError       exit = 1
 	exitChanges     exit = 2
 	exitInterrupted exit = 130
+	exitNotRun      exit = 255
 )
 
 // New returns the root command with all client commands, plus the commands in more.
@@ -40,7 +41,16 @@ firewall, services, forward and reverse DNS) and proves that they do.
 
   provisionr dev                          start a cluster on this host
   provisionr apply -f examples/web.yaml   create a pool and wait until it is ready
-  provisionr verify                       check every assumption on every machine`,
+  provisionr verify                       check every assumption on every machine
+
+Exit codes:
+  0    success
+  1    an error, a failed proof, a halted rollout or a timeout
+  2    plan or diff -f found changes
+  3    a workflow run was rejected, cancelled or expired
+  4    contact was lost while a workflow run continues
+  130  interrupted by Ctrl-C
+exec, logs and ssh return the exit code of the remote command, or 255 if it could not run.`,
 		Version:       version.Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -58,6 +68,7 @@ firewall, services, forward and reverse DNS) and proves that they do.
 	root.AddGroup(&cobra.Group{ID: "main", Title: "Pools and machines:"}, &cobra.Group{ID: "cluster", Title: "Cluster and access:"})
 	for _, c := range []func(*options) *cobra.Command{
 		newPlan, newApply, newRollout, newWorkflow, newDiff, newGet, newDescribe, newDelete, newScale, newVerify, newReach, newEvents, newExec, newSSH, newConsole, newMachine, newProvider, newAgents, newAudit, newDNS, newValidate,
+		newWhy, newEdit, newWait, newLogs, newCopy, newInventory, newExplain,
 	} {
 		add(root, "main", c(o))
 	}
@@ -67,7 +78,9 @@ firewall, services, forward and reverse DNS) and proves that they do.
 	for _, c := range more {
 		add(root, "cluster", c)
 	}
-	root.AddCommand(newSchema(o), newVersion(o))
+	root.AddCommand(newSchema(o), newVersion(o), newSupport(o), newMan())
+	o.completeFlags(root)
+	_ = root.RegisterFlagCompletionFunc("context", completeContexts) // The flag is defined above.
 	return root
 }
 

@@ -48,7 +48,7 @@ used.`,
 	cmd.Flags().StringVarP(&f.identity, "identity", "i", "", "private key file")
 	cmd.Flags().BoolVar(&f.vpn, "vpn", false, "use the machine's address in its VPN")
 	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "certificate lifetime (default: 1h)")
-	cmd.AddCommand(newSSHConfig(o), newSSHSign(o))
+	cmd.AddCommand(newSSHSetup(o), newSSHConfig(o), newSSHSign(o))
 	return cmd
 }
 
@@ -145,19 +145,28 @@ func hostArgs(ctx context.Context, c *client, dir string, m *provisionrv1.Machin
 	}, nil
 }
 
-// accountOf returns the account to log in as: the one of the caller's name, else the first that its roles are good for. Without
-// a certificate it is the first admin account.
+// accountOf returns the account to log in as, or an error if the pool has none.
 func accountOf(ctx context.Context, c *client, pool string, principals []string) (string, error) {
 	p, err := c.pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool})
 	if err != nil {
 		return "", err
 	}
+	if account := accountIn(p, principals); account != "" {
+		return account, nil
+	}
+	return "", errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool).
+		WithHint("declare one in spec.users, pass -l USER, or use `provisionr exec`")
+}
+
+// accountIn returns the account with the caller's name, else the first that the caller's roles may use, else "". Without a
+// certificate it is the first admin account.
+func accountIn(p *provisionrv1.Pool, principals []string) string {
 	var admin, other string
 	for _, u := range p.GetSpec().GetUsers() {
 		switch {
 		case u.Absent:
 		case len(principals) > 0 && u.Name == principals[0]:
-			return u.Name, nil
+			return u.Name
 		case u.Admin && admin == "":
 			admin = u.Name
 		case !u.Admin && other == "":
@@ -165,13 +174,12 @@ func accountOf(ctx context.Context, c *client, pool string, principals []string)
 		}
 	}
 	if admin != "" && (len(principals) == 0 || slices.Contains(principals, "role:admin")) {
-		return admin, nil
+		return admin
 	}
 	if other != "" && len(principals) > 0 {
-		return other, nil
+		return other
 	}
-	return "", errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool).
-		WithHint("declare one in spec.users, pass -l USER, or use `provisionr exec`")
+	return ""
 }
 
 // knownHosts returns the context's file of host keys, with its folder made.

@@ -18,6 +18,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
 )
 
 // The names of a key and its certificate.
@@ -26,9 +27,15 @@ const (
 	certificateFile = "id_ed25519-cert.pub"
 )
 
-// certify generates a key in dir and requests a certificate for it. It returns the certificate's principals, or nil if the
-// cluster issues no certificate to this caller.
-func certify(ctx context.Context, c *client, dir string, ttl time.Duration) ([]string, error) {
+// ensureKey returns the public key of the key in dir, which it generates if necessary. Keeping the key lets a running ssh read
+// it together with either the old or the renewed certificate.
+func ensureKey(dir string) (ssh.PublicKey, error) {
+	path := filepath.Join(dir, keyFile)
+	if data, err := os.ReadFile(path); err == nil {
+		if key, err := ssh.ParsePrivateKey(data); err == nil {
+			return key.PublicKey(), nil
+		}
+	}
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot make key: %w", err)
@@ -37,9 +44,18 @@ func certify(ctx context.Context, c *client, dir string, ttl time.Duration) ([]s
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot encode key: %w", err)
 	}
-	wire, err := ssh.NewPublicKey(public)
+	if err := pki.WriteFile(path, pem.EncodeToMemory(block)); err != nil {
+		return nil, err
+	}
+	return ssh.NewPublicKey(public)
+}
+
+// certify puts a key and a new certificate for it into dir. It returns the certificate's principals, or nil if the cluster
+// issues no certificate to this caller.
+func certify(ctx context.Context, c *client, dir string, ttl time.Duration) ([]string, error) {
+	wire, err := ensureKey(dir)
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot encode key: %w", err)
+		return nil, err
 	}
 	signed, err := c.access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(wire)), ttl))
 	switch kind := errs.KindOf(errs.FromRPC(err)); {
@@ -49,12 +65,7 @@ func certify(ctx context.Context, c *client, dir string, ttl time.Duration) ([]s
 	default:
 		return nil, err
 	}
-	for name, data := range map[string][]byte{keyFile: pem.EncodeToMemory(block), certificateFile: []byte(signed.Certificate + "\n")} {
-		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
-			return nil, errs.New(errs.Internal, "cannot write key: %w", err)
-		}
-	}
-	return signed.Principals, nil
+	return signed.Principals, pki.WriteFile(filepath.Join(dir, certificateFile), []byte(signed.Certificate+"\n"))
 }
 
 func signRequest(publicKey string, ttl time.Duration) *provisionrv1.SignSshKeyRequest {
@@ -94,7 +105,8 @@ func newSSHConfig(o *options) *cobra.Command {
 		Long: `Print lines for ~/.ssh/known_hosts and ~/.ssh/config, so that plain ssh trusts the machines' host
 keys and uses the certificate from "provisionr ssh sign".
 
-Your resolver must forward queries for the cluster's domain to the servers.`,
+Your resolver must forward queries for the cluster's domain to the servers. If it does not, use
+"provisionr ssh setup".`,
 		Args: cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
 			lines, err := authorityLines(ctx, c)

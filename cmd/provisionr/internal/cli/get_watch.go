@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// watchedKinds are the kinds that `get --watch` and `wait` support.
+var watchedKinds = []string{"pools", "machines", "slots", "zones", "networks", "providers", "vpns", "vpn-peers", "workflows", "workflow-runs"}
+
+// objectSet holds objects by their metadata name. A changed object is a new message.
+type objectSet map[string]proto.Message
+
+// observe calls see with all selected objects of a kind, at first and after each change, until it returns true or an error.
+func observe(ctx context.Context, c *client, r resource, f getFlags, names []string, see func(objectSet) (bool, error)) error {
+	selector, err := f.selector(r)
+	if err != nil {
+		return err
+	}
+	objects, v := objectSet{}, r.view()
+	for delta, err := range c.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{r.name}, Pool: f.pool}) {
+		switch {
+		case err != nil:
+			return err
+		case delta.GetPut() != nil:
+			id, m := spec.Name(delta.GetPut()), spec.Message(delta.GetPut())
+			gone := delta.GetPut().GetMachine().GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE
+			named := len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return v.hasName(m, name) })
+			if !named || gone && !f.gone || !selector.Matches(m) {
+				delete(objects, id)
+			} else if !proto.Equal(objects[id], m) {
+				objects[id] = m
+			}
+		case delta.GetRemoved() != nil:
+			delete(objects, delta.GetRemoved().GetName())
+		case delta.GetRelist():
+			clear(objects)
+		default:
+			if done, err := see(objects); done || err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// objectChange is an object that was added to the selection, modified, or removed from it.
+type objectChange struct {
+	event       string
+	object, old proto.Message
+}
+
+func runWatch(ctx context.Context, c *client, s Streams, r resource, f getFlags, names []string) error {
+	v := r.view()
+	var write func([]objectChange) error
+	switch f.output.format {
+	case "json":
+		write = func(changes []objectChange) error { return writeChangeLines(s.Out, changes) }
+	case "table":
+		v.header = v.header[:v.wide]
+		fallthrough
+	case "wide":
+		write = (&watchTable{out: s.Out, view: v}).write
+	default:
+		return errs.New(errs.Invalid, "cannot watch as %q", f.output.format).WithHint("with --watch, -o takes table, wide, json")
+	}
+	var before objectSet
+	return observe(ctx, c, r, f, names, func(now objectSet) (bool, error) {
+		changes := changesBetween(before, now)
+		slices.SortStableFunc(changes, func(a, b objectChange) int { return compareSlots(v.name(a.object), v.name(b.object)) })
+		before = maps.Clone(now)
+		return false, write(changes)
+	})
+}
+
+func changesBetween(before, now objectSet) []objectChange {
+	var changes []objectChange
+	for id, m := range before {
+		if now[id] == nil {
+			changes = append(changes, objectChange{"removed", m, nil})
+		}
+	}
+	for id, m := range now {
+		if old := before[id]; old == nil {
+			changes = append(changes, objectChange{"added", m, nil})
+		} else if old != m {
+			changes = append(changes, objectChange{"modified", m, old})
+		}
+	}
+	return changes
+}
+
+func writeChangeLines(w io.Writer, changes []objectChange) error {
+	for _, c := range changes {
+		object, err := spec.MarshalJSON(c.object)
+		if err == nil {
+			err = json.NewEncoder(w).Encode(map[string]any{"event": c.event, "object": json.RawMessage(object)})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// watchTable prints a table in parts. Its columns only grow.
+type watchTable struct {
+	out  io.Writer
+	view view
+	// widest has the longest text of each column so far.
+	widest []string
+}
+
+func (w *watchTable) write(changes []objectChange) error {
+	skip, columns := 1, len(w.view.header)
+	if w.widest == nil {
+		skip, w.widest = 0, append([]string{"EVENT   "}, w.view.header...)
+	}
+	t := table{header: w.widest}
+	for _, c := range changes {
+		if row := w.view.row(c.object)[:columns]; c.old == nil || !slices.Equal(row, w.view.row(c.old)[:columns]) {
+			t.add(append([]any{c.event}, row...)...)
+		}
+	}
+	lines := t.lines(colours(w.out))[skip:]
+	for _, row := range t.rows {
+		for i, c := range row {
+			if len(c.text) > len(w.widest[i]) {
+				w.widest[i] = c.text
+			}
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintln(w.out, strings.Join(lines, "\n"))
+	return err
+}

@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/query"
+)
+
+type conditionFlags struct {
+	selection getFlags
+	wait      waitFlags
+	condition string
+}
+
+func newWait(o *options) *cobra.Command {
+	var f conditionFlags
+	cmd := &cobra.Command{
+		Use:   "wait KIND [NAME...] --for CONDITION",
+		Short: "Wait until objects are ready, deleted or have certain values",
+		Long: `Wait until the named objects, or all selected objects of a kind, meet a condition:
+
+  ready         a machine is ready, or a pool is ready and its latest change is proven
+  deleted       the objects that existed at the start are gone
+  FIELD=VALUE   a field selector, with fields as "provisionr get -o yaml" shows them
+
+Except for deleted, the command also waits for the objects to exist. The exit code is 1 after the
+timeout, or if a pool cannot become ready because its rollout has halted.`,
+		Example: `  provisionr wait pool/web --for ready --timeout 10m
+  provisionr wait machines -l env=prod --for status.agent.version=v1.4.0
+  provisionr wait run/backup-7 --for 'state in (succeeded,failed)'`,
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: o.completeObjects,
+		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
+			r, names, err := parseObjects(args)
+			if err != nil {
+				return err
+			}
+			if !slices.Contains(watchedKinds, r.name) {
+				return errs.New(errs.Invalid, "cannot wait for %s", r.name).WithHint("use one of: %s", strings.Join(watchedKinds, ", "))
+			}
+			return runWait(ctx, c, o.streams, f, r, names)
+		}),
+	}
+	f.selection.registerSelectors(cmd)
+	f.wait.register(cmd)
+	cmd.Flags().StringVar(&f.condition, "for", "ready", "ready, deleted or FIELD=VALUE")
+	return cmd
+}
+
+func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r resource, names []string) error {
+	v, fields := r.view(), f.condition
+	deleted, rollout := fields == "deleted" || fields == "delete", fields == "ready" && r.name == "pools"
+	if deleted || rollout {
+		fields = ""
+	} else if fields == "ready" && r.name == "machines" {
+		fields = "status.phase=ready"
+	}
+	condition, err := query.NewSelector(r.message.ProtoReflect().Descriptor(), "", fields)
+	if err != nil {
+		return err
+	}
+	bounded, cancel := f.wait.bound(ctx)
+	defer cancel()
+	var subjects objectSet
+	pending := []string{"an answer from a server"}
+	err = observe(bounded, c, r, f.selection, names, func(now objectSet) (bool, error) {
+		if subjects == nil || !deleted {
+			subjects = maps.Clone(now)
+		}
+		if pending = nil; !deleted {
+			pending = absent(v, now, names)
+		}
+		for id, m := range subjects {
+			if deleted && now[id] != nil || !condition.Matches(m) {
+				pending = append(pending, v.name(m))
+			}
+		}
+		return len(pending) == 0, nil
+	})
+	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
+		slices.SortFunc(pending, compareSlots)
+		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, short(strings.Join(pending, ", "), 200)).
+			WithHint("`provisionr get %s` shows the current state", r.name)
+	}
+	if err != nil {
+		return err
+	}
+	if rollout {
+		return untilReady(bounded, c, s, f.wait, slices.Sorted(maps.Keys(subjects)), true)
+	}
+	fmt.Fprintf(s.Out, "%s: %s\n", counted(len(subjects), v.kind), f.condition)
+	return nil
+}
+
+// absent describes the objects that must still appear: those that are named, or else at least one.
+func absent(v view, objects objectSet, names []string) []string {
+	if len(objects)+len(names) == 0 {
+		return []string{"a matching " + v.kind}
+	}
+	var missing []string
+	all := slices.Collect(maps.Values(objects))
+	for _, name := range names {
+		if !slices.ContainsFunc(all, func(m proto.Message) bool { return v.hasName(m, name) }) {
+			missing = append(missing, name+" (not found)")
+		}
+	}
+	return missing
+}
