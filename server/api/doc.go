@@ -4,7 +4,7 @@
 // gRPC calls. Both are authenticated once, at the HTTP layer, by package auth.
 //
 //	/PACKAGE.SERVICE/METHOD   gRPC
-//	/v1/...                   REST, described by /openapi.json
+//	/v1/...                   REST, described at /docs, /openapi.yaml and /openapi.json
 //	/boot/...                 downloads and progress reports of booting machines (a separate handler)
 //	/healthz                  this server's health
 //	/                         the web console

@@ -57,6 +57,7 @@ type cluster struct {
 	mayNotReboot error
 	url          string
 	addr         string
+	config       Config
 	// fault is what keeps the server from writing, behind what keeps it from knowing the newest state.
 	fault, behind error
 }
@@ -193,7 +194,7 @@ func newCluster(t *testing.T) *cluster {
 	c.ok(err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	c.ok(err)
-	c.addr = listener.Addr().String()
+	c.addr, c.config = listener.Addr().String(), api.config
 	c.url = "https://" + c.addr
 	ctx, stop := context.WithCancel(context.Background())
 	served := make(chan error, 1)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/apidocs"
 	"github.com/provisionr/provisionr/server/auth"
 )
 
@@ -26,6 +27,7 @@ func (a *API) routes(gateway http.Handler) http.Handler {
 	mux.Handle("/boot/", a.config.Boot)
 	mux.HandleFunc("GET /healthz", a.health)
 	mux.HandleFunc("GET /openapi.json", openAPI)
+	apidocs.Register(mux)
 	mux.Handle("/", a.config.Console)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if auth.IsGRPC(r) {

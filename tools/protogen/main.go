@@ -1,4 +1,5 @@
-// Command protogen compiles every .proto file below ../proto and runs the Go, gRPC, gateway and OpenAPI generators on them.
+// Command protogen compiles every .proto file below ../proto and runs the Go, gRPC, gateway and Swagger generators on them. It
+// writes the OpenAPI 3.1 document itself, because that also describes headers, errors and streams that only this API has.
 //
 // Imports that are not ours (google/api, buf/validate, google/protobuf) are taken from the descriptors that the
 // generated Go packages of those modules carry, so that no foreign .proto file is kept here and no protoc is needed.
@@ -76,7 +77,7 @@ func run(root string) error {
 			return fmt.Errorf("%s: %w", g.plugin, err)
 		}
 	}
-	return nil
+	return writeOpenAPI(filepath.Join(root, "server/apidocs/openapi.yaml"), compiled)
 }
 
 func protoFiles(dir string) ([]string, error) {

@@ -1,0 +1,163 @@
+//go:build long
+
+package api
+
+import (
+	"context"
+	"crypto/tls"
+	"flag"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/audit"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+var schemathesisFlags = flag.String("schemathesis", "--max-examples 20 --generation-deterministic", "flags for `schemathesis run`")
+
+// sandbox serves the real API and state machine to programs that send anything. It has no control loop and no workflow engine, and
+// its providers and agents are fakes, so no request can start a machine, run a command or open a connection.
+type sandbox struct {
+	*cluster
+	tools, dir, address string
+	handler             http.Handler
+}
+
+// sandboxToken stands for an admin's token.
+const sandboxToken = "sandbox"
+
+// sandboxObjects have the names that the document gives as examples.
+const sandboxObjects = `
+{apiVersion: provisionr/v1, kind: Vpn, metadata: {name: office}, spec: {cidr: 10.99.0.0/24}}
+---
+{apiVersion: provisionr/v1, kind: VpnPeer, metadata: {name: ann}, spec: {vpn: office, publicKey: AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=}}
+---
+{apiVersion: provisionr/v1, kind: User, metadata: {name: ann}, spec: {role: viewer}}
+---
+{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: restart}, spec: {steps: [{name: ask, approve: {message: go on}}]}}
+`
+
+func newSandbox(t *testing.T) *sandbox {
+	install := exec.CommandContext(t.Context(), "../../tools/openapi-tools")
+	install.Stderr = os.Stderr
+	tools, err := install.Output()
+	s := &sandbox{cluster: newCluster(t), tools: strings.TrimSpace(string(tools)), dir: t.TempDir()}
+	s.ok(err)
+	s.ok(os.CopyFS(s.dir, os.DirFS("testdata")))
+	s.clouds.byName = map[string]*fakeCloud{"trial": {}}
+	s.agents = fakeAgents{
+		exec:   func(context.Context, string, func(*provisionrv1.ExecResponse) error) error { return nil },
+		verify: func(context.Context, string) error { return nil },
+		ask: func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+			return nil, errs.New(errs.Conflict, "this agent is a fake")
+		},
+	}
+	trail := audit.New(t.TempDir(), "a", 1, s.config.Logger)
+	t.Cleanup(func() { trail.Close() })
+	trail.Append(&provisionrv1.AuditRecord{Method: "Apply"})
+	s.config.AuditTrail, s.config.LogLevel = trail, new(slog.LevelVar)
+	api, err := New(s.config)
+	s.ok(err)
+	s.handler = api.Handler()
+	s.populate()
+	server := httptest.NewServer(s)
+	t.Cleanup(server.Close)
+	s.address = server.URL
+	return s
+}
+
+func (s *sandbox) populate() {
+	objects, err := spec.Parse("sandbox", []byte(sandboxObjects))
+	s.ok(err)
+	for _, o := range append(objects, pool("web", 1), pool("web", 2)) {
+		s.commit(o)
+	}
+	s.running("web", 1)
+	s.running("web", 2)
+	ssh, err := s.authority.EnsureSSHAuthority()
+	s.ok(err)
+	_, err = s.Do(s.t.Context(), nil, newID(), ssh)
+	s.ok(err)
+	_, err = provisionrv1.NewWorkflowServiceClient(s.as(admin)).RunWorkflow(s.t.Context(), &provisionrv1.RunWorkflowRequest{Name: "restart"})
+	s.ok(err)
+}
+
+func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// Each request gets an admin of its own, so that deleting users and reaching rate limits do not lock the next ones out.
+	if r.Header.Get("Authorization") == "Bearer "+sandboxToken {
+		name := "u-" + newID()
+		secret, sum := auth.NewToken(name)
+		s.user(name, admin)
+		s.commit(object(&provisionrv1.Token{
+			Metadata: &provisionrv1.Metadata{Name: name}, User: name, Role: admin, SecretSha256: sum, Expires: timestamppb.New(time.Now().Add(time.Hour)),
+		}))
+		defer s.Do(r.Context(), nil, "", deleteObject("users", name))
+		defer s.Do(r.Context(), nil, "", deleteObject("tokens", name))
+		r.Header.Set("Authorization", "Bearer "+secret)
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	if strings.HasSuffix(r.URL.Path, "watch") {
+		r.Header.Set("Accept", eventStream)
+		w = endAtFlush{w, cancel}
+	}
+	r.TLS = &tls.ConnectionState{}
+	s.handler.ServeHTTP(w, r.WithContext(ctx))
+}
+
+// endAtFlush ends a stream once it has begun.
+type endAtFlush struct {
+	http.ResponseWriter
+	end func()
+}
+
+func (w endAtFlush) Flush() { w.end() }
+
+func (s *sandbox) run(command string) {
+	s.t.Helper()
+	words := strings.Fields(command)
+	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.tools, words[0]), words[1:]...)
+	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + s.tools, "API_URL=" + s.address, "API_TOKEN=" + sandboxToken}
+	out, err := cmd.CombinedOutput()
+	s.t.Logf("$ %s\n%s", command, out)
+	s.ok(err)
+}
+
+func TestOpenAPIDescribesWhatTheServerDoes(t *testing.T) {
+	// Operations are kept apart, so that they do not delete what the others need.
+	for name, selection := range map[string]string{
+		"reads":     "--include-method GET",
+		"writes":    "--include-method-regex POST|PUT --exclude-tag Manifest",
+		"deletions": "--include-method DELETE",
+		"manifests": "--include-tag Manifest",
+		"sequences": "--exclude-tag Manifest --phases stateful",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSandbox(t)
+			s.run("schemathesis run " + s.address + "/openapi.yaml --suppress-health-check all --phases examples,coverage,fuzzing " + selection + " " + *schemathesisFlags)
+		})
+	}
+}
+
+func TestOpenAPIIsEnoughForAPythonClient(t *testing.T) {
+	s := newSandbox(t)
+	_, document := s.request(s.web(nil), http.MethodGet, "/openapi.yaml", "")
+	s.ok(os.WriteFile(filepath.Join(s.dir, "openapi.yaml"), document, 0o600))
+	s.run("openapi-spec-validator openapi.yaml")
+	s.run("ruff check use_client.py")
+	s.run("openapi-python-client generate --path openapi.yaml --meta none")
+	s.run("python use_client.py")
+}

@@ -1,0 +1,70 @@
+// Package apidocs serves the OpenAPI 3.1 document, which tools/protogen generates, and a reference page made from it. The page
+// has no scripts and loads nothing else.
+package apidocs
+
+import (
+	"bytes"
+	"crypto/sha256"
+	_ "embed"
+	"encoding/base64"
+	"html/template"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+var (
+	//go:embed openapi.yaml
+	openAPI []byte
+	//go:embed page.html
+	pageTemplate string
+	//go:embed page.css
+	style string
+)
+
+// Register adds /openapi.yaml and /docs to mux. Neither needs a caller: they say nothing about the cluster.
+func Register(mux *http.ServeMux) {
+	mux.HandleFunc("GET /openapi.yaml", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/yaml")
+		_, _ = w.Write(openAPI) // A failure means that the client is gone.
+	})
+	page, hash := sync.OnceValues(render), sha256.Sum256([]byte(style))
+	policy := "default-src 'none'; frame-ancestors 'none'; style-src 'sha256-" + base64.StdEncoding.EncodeToString(hash[:]) + "'"
+	mux.HandleFunc("GET /docs", func(w http.ResponseWriter, _ *http.Request) {
+		html, err := page()
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		w.Header().Set("Content-Security-Policy", policy)
+		_, _ = w.Write(html)
+	})
+}
+
+func render() ([]byte, error) {
+	var doc document
+	if err := yaml.Unmarshal(openAPI, &doc); err != nil {
+		return nil, err
+	}
+	t, err := template.New("page").Funcs(template.FuncMap{
+		"style":    func() template.CSS { return template.CSS(style) },
+		"status":   func(kind string) int { return errs.Kind(kind).HTTPStatus() },
+		"base":     path.Base,
+		"contains": slices.Contains[[]string],
+		"split":    strings.Split,
+		"odd":      func(i int) bool { return i%2 == 1 },
+	}).Parse(pageTemplate)
+	if err != nil {
+		return nil, err
+	}
+	var page bytes.Buffer
+	err = t.Execute(&page, &doc)
+	return page.Bytes(), err
+}
