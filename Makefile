@@ -54,6 +54,12 @@ agent: ## Build the agent alone
 	@go build -trimpath -tags grpcnotrace -ldflags='$(LDFLAGS) -funcalign=4' $(SMALL) \
 		-o $(BIN)/provisionr-agent-$(GOARCH) ./cmd/provisionr-agent
 
+PLUGINS ?= $(HOME)/.terraform.d/plugins
+
+.PHONY: tofu-provider
+tofu-provider: ## Build the provider for OpenTofu and Terraform, into PLUGINS (default: ~/.terraform.d/plugins)
+	@cd terraform && $(GOBUILD) -o $(abspath $(PLUGINS))/provisionr.internal/provisionr/provisionr/0.1.0/$$(go env GOOS)_$(GOARCH)/terraform-provider-provisionr
+
 .PHONY: demo
 demo: prerequisites build ## Boot a proven three-machine ZooKeeper pool on this host
 	@tools/demo up
@@ -76,7 +82,7 @@ test: test-prerequisites ## Run the tests: each capability once, fast to slow
 
 .PHONY: test-long
 test-long: test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
-	@tools/stages build lint test-all-race test-machine-long fault-runs test-power test-openstack
+	@tools/stages build lint test-all-race test-machine-long fault-runs test-power test-openstack test-api test-tofu
 
 .PHONY: test-unit
 test-unit: ## Run the tests that need nothing but Go
@@ -123,6 +129,15 @@ test-machine-long: build ## Run the tests that boot real machines at full depth 
 .PHONY: test-faults
 test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED (root)
 	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -seed $${SEED:-1}
+
+.PHONY: test-api
+test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and a generated Python client (long)
+	go test -count=1 -tags long -timeout 60m -run TestOpenAPI ./server/api
+
+.PHONY: test-tofu
+test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
+	go test -C terraform ./...
+	go test -count=1 -tags machine,long -timeout 40m -run TestOpenTofu ./e2e
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)

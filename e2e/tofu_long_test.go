@@ -1,0 +1,105 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// tofu is a real OpenTofu in a copy of the provider's example.
+type tofu struct {
+	*dev
+	program, config string
+}
+
+// TestOpenTofu takes the example through its life, against a server with simulated machines.
+func TestOpenTofu(t *testing.T) {
+	t.Parallel()
+	program, err := exec.Command(filepath.Join(repo, "tools/tofu")).Output()
+	if err != nil {
+		t.Fatalf("tools/tofu: %v", err)
+	}
+	plugins := t.TempDir()
+	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
+	f := &tofu{startServers(t, "", 1, 24300), strings.TrimSpace(string(program)), string(read(t, filepath.Join(repo, "terraform/example/main.tf")))}
+	f.pv("apply", "--yes", "-f", f.manifest(strings.ReplaceAll(simulatedLocal, "127.94.1.", "127.94.43.")))
+	f.run(0, "init -plugin-dir "+plugins)
+
+	f.run(2, planChanges, "5 to add")
+	f.run(0, applyChanges, "web-2.shop.internal")
+	f.run(0, planChanges)
+	f.importsEverything()
+	f.repairsDrift()
+	f.leavesUnmanagedPartsAlone()
+	f.reportsFailures()
+	f.run(0, "destroy -auto-approve", "5 destroyed")
+	if zones := f.pv("get", "zones"); strings.Contains(zones, "shop") {
+		t.Errorf("left after destroy:\n%s", zones)
+	}
+}
+
+const (
+	planChanges  = "plan -detailed-exitcode"
+	applyChanges = "apply -auto-approve"
+)
+
+func (f *tofu) importsEverything() {
+	f.run(0, "state rm provisionr_dns_record.www provisionr_pool.web provisionr_zone.shop provisionr_network.office provisionr_workflow.reload")
+	f.run(1, applyChanges, "zone shop already exists", "import it with the ID shop")
+	for _, resource := range []string{"network.office office", "zone.shop shop", "pool.web web", "dns_record.www shop/www", "workflow.reload reload"} {
+		f.run(0, "import provisionr_"+resource)
+	}
+	f.run(0, planChanges)
+}
+
+func (f *tofu) repairsDrift() {
+	f.pv("scale", "web", "3")
+	f.waitReady("web", 3)
+	f.pv("workflow", "delete", "reload")
+	f.run(2, planChanges, "size = 3 -> 2", "1 to add, 1 to change", "machine web-3 is deleted")
+	f.run(0, applyChanges)
+	f.waitReady("web", 2)
+	f.run(0, planChanges)
+}
+
+func (f *tofu) leavesUnmanagedPartsAlone() {
+	f.config = strings.NewReplacer("size = var.size", `safety { silent_after = "120s" }`, "= 60", "= 90",
+		`provider "provisionr" {}`, fmt.Sprintf("provider \"provisionr\" {\nservers = [%q]\nca = file(%q)\ntoken = %q\n}",
+			f.api(1), f.context().CAFile, strings.TrimSpace(f.pv("token", "create", "tofu", "--role", "admin")))).Replace(f.config)
+	f.run(0, applyChanges, "2 changed", "web-2.shop.internal")
+	f.run(0, planChanges)
+}
+
+func (f *tofu) reportsFailures() {
+	good := f.config
+	f.config = strings.Replace(good, "silent_after", "silentAfter", 1)
+	f.run(1, planChanges, "Unsupported argument")
+	f.config = strings.Replace(good, `"120s"`, `"soon"`, 1)
+	f.run(1, planChanges, "spec.safety.silent_after")
+	f.config = strings.Replace(good, "/etc/motd", "/etc/passwd/below", 1)
+	f.run(1, applyChanges, "is not ready", "provisionr rollout status web")
+}
+
+// run checks the exit code of a command, and that it prints the texts, however it wraps and aligns them.
+func (f *tofu) run(code int, command string, texts ...string) {
+	f.t.Helper()
+	if err := os.WriteFile(filepath.Join(f.dir, "main.tf"), []byte(f.config), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+	cmd := exec.CommandContext(f.t.Context(), f.program, strings.Fields(command)...)
+	cmd.Dir, cmd.Env = f.dir, append(f.env(), "TF_CLI_ARGS=-no-color", "TF_INPUT=0", "TF_CLI_CONFIG_FILE="+os.DevNull)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != code {
+		f.t.Fatalf("tofu %s: %v, want exit code %d\n%s", command, err, code, out)
+	}
+	for _, text := range texts {
+		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), text) {
+			f.t.Errorf("tofu %s does not print %q:\n%s", command, text, out)
+		}
+	}
+}

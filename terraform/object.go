@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/terraform-plugin-framework/path"
+	"github.com/hashicorp/terraform-plugin-framework/resource"
+	"github.com/hashicorp/terraform-plugin-go/tftypes"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/client"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// object is the resource of one manifest kind. Its attributes are name, labels, annotations and spec.
+type object struct {
+	connected
+	// empty is an object of the kind.
+	empty  *provisionrv1.Object
+	get    func(ctx context.Context, api *client.Client, name string) (*provisionrv1.Object, error)
+	delete func(ctx context.Context, api *client.Client, name string) error
+}
+
+// part returns the metadata or the spec of an object.
+func part(o *provisionrv1.Object, field protoreflect.Name) protoreflect.Message {
+	m := spec.Message(o).ProtoReflect()
+	return m.Get(m.Descriptor().Fields().ByName(field)).Message()
+}
+
+func nameOf(v tftypes.Value) string { return as[string](as[members](v)["name"]) }
+
+func (r *object) kind() string { return strings.ToLower(spec.KindOf(r.empty)) }
+
+func (r *object) Metadata(_ context.Context, req resource.MetadataRequest, resp *resource.MetadataResponse) {
+	resp.TypeName = req.ProviderTypeName + "_" + r.kind()
+}
+
+func (r *object) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
+	resp.Schema.Attributes, resp.Schema.Blocks = body(part(r.empty, "metadata").Descriptor())
+	resp.Schema.Attributes["name"] = identifier("The name of the " + r.kind() + ".")
+	resp.Schema.Blocks["spec"] = block(part(r.empty, "spec").Descriptor(), false, "The desired state, as in a manifest.")
+}
+
+var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])`)
+
+// parse turns a resource's value into an object, with the defaults and checks of a manifest.
+func (r *object) parse(v tftypes.Value) (*provisionrv1.Object, error) {
+	manifest, err := json.Marshal(map[string]any{
+		"apiVersion": spec.APIVersion, "kind": spec.KindOf(r.empty),
+		"metadata": written(part(r.empty, "metadata").Descriptor(), v),
+		"spec":     written(part(r.empty, "spec").Descriptor(), as[members](v)["spec"]),
+	})
+	if err != nil {
+		return nil, err
+	}
+	objects, err := spec.Parse("", manifest)
+	var problems spec.Problems
+	if errors.As(err, &problems) {
+		// Positions in the generated manifest would mean nothing to the user.
+		err = nil
+		for _, p := range problems {
+			p.Line, p.Path = 0, strings.ToLower(wordBoundary.ReplaceAllString(strings.TrimPrefix(p.Path, "metadata."), "${1}_$2"))
+			err = errors.Join(err, errors.New(p.String()))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	spec.Default(objects[0])
+	return objects[0], nil
+}
+
+func (r *object) ValidateConfig(_ context.Context, req resource.ValidateConfigRequest, resp *resource.ValidateConfigResponse) {
+	if req.Config.Raw.IsFullyKnown() {
+		_, err := r.parse(req.Config.Raw)
+		failed(&resp.Diagnostics, "Invalid "+r.kind(), err)
+	}
+}
+
+// ModifyPlan shows what an update would cost. To OpenTofu it is "in place" even if it replaces every machine.
+func (r *object) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, resp *resource.ModifyPlanResponse) {
+	if req.State.Raw.IsNull() || req.Plan.Raw.IsNull() || req.Plan.Raw.Equal(req.State.Raw) {
+		return
+	}
+	effects, err := r.effects(ctx, req.Config.Raw)
+	if err != nil {
+		// The update may depend on something that the same run creates.
+		effects = []string{"They cannot be predicted: " + err.Error()}
+	}
+	if len(effects) > 0 {
+		resp.Diagnostics.AddWarning("Effects on "+r.kind()+" "+nameOf(req.State.Raw), strings.Join(effects, "\n"))
+	}
+}
+
+func (r *object) effects(ctx context.Context, config tftypes.Value) (effects []string, err error) {
+	if !config.IsFullyKnown() {
+		return nil, errors.New("some values are not known until apply")
+	}
+	o, err := r.updated(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := r.api.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
+	for _, c := range plan.GetChanges() {
+		effects = slices.Concat(effects, c.Errors, c.Losses, c.Machines, c.Interrupts, c.Warnings)
+	}
+	return effects, err
+}
+
+// updated returns the object to apply over an existing one. A zone keeps its records.
+func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Object, error) {
+	o, err := r.parse(v)
+	if err != nil || o.GetZone() == nil {
+		return o, err
+	}
+	live, err := r.get(ctx, r.api, nameOf(v))
+	if err != nil {
+		return nil, err
+	}
+	// With the version, the update fails instead of dropping a record that was added meanwhile.
+	o.GetZone().Spec.Records, o.GetZone().Metadata.Version = live.GetZone().GetSpec().GetRecords(), spec.Metadata(live).GetVersion()
+	return o, nil
+}
+
+func (r *object) apply(ctx context.Context, o *provisionrv1.Object) error {
+	_, err := r.api.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+	return err
+}
+
+func (r *object) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
+	o, err := r.parse(req.Plan.Raw)
+	if err == nil {
+		err = withImportHint(r.apply(client.IfAbsent(ctx), o), spec.Name(o))
+	}
+	if !failed(&resp.Diagnostics, "Cannot create the "+r.kind(), err) {
+		resp.State.Raw = req.Plan.Raw
+	}
+}
+
+func (r *object) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
+	o, err := r.updated(ctx, req.Plan.Raw)
+	if err == nil {
+		err = r.apply(ctx, o)
+	}
+	if !failed(&resp.Diagnostics, "Cannot update the "+r.kind(), err) {
+		resp.State.Raw = req.Plan.Raw
+	}
+}
+
+func (r *object) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
+	live, err := r.get(ctx, r.api, nameOf(req.State.Raw))
+	if errs.Is(err, errs.NotFound) || spec.Metadata(live).GetDeleted() != nil {
+		resp.State.RemoveResource(ctx)
+	} else if !failed(&resp.Diagnostics, "Cannot read the "+r.kind(), err) {
+		resp.State.Raw = r.refresh(req.State.Raw, live)
+	}
+}
+
+func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes.Value {
+	priorSpec := as[members](prior)["spec"]
+	want, err := r.parse(prior)
+	if err != nil {
+		// After an import, there is only a name.
+		want, live, priorSpec = r.empty, withoutDefaults(live), tftypes.NewValue(priorSpec.Type(), nil)
+	} else {
+		spec.Default(live) // An earlier release may have stored it with fewer defaults.
+		if pool := want.GetPool().GetSpec(); pool.GetKeepSize() || pool.GetScaling() != nil {
+			live.GetPool().Spec.Size = pool.GetSize() // It is managed elsewhere.
+		}
+	}
+	out := as[members](refreshed(prior.Type(), prior, part(want, "metadata"), part(live, "metadata")))
+	out["spec"] = refreshed(priorSpec.Type(), priorSpec, part(want, "spec"), part(live, "spec"))
+	return tftypes.NewValue(prior.Type(), out)
+}
+
+func (r *object) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
+	if err := r.delete(ctx, r.api, nameOf(req.State.Raw)); !errs.Is(err, errs.NotFound) {
+		failed(&resp.Diagnostics, "Cannot delete the "+r.kind(), err)
+	}
+}
+
+func (r *object) ImportState(ctx context.Context, req resource.ImportStateRequest, resp *resource.ImportStateResponse) {
+	resource.ImportStatePassthroughID(ctx, path.Root("name"), req, resp)
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/terraform-plugin-framework/resource"
+	"github.com/hashicorp/terraform-plugin-go/tftypes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// TestExamplesSurviveAnImport imports the objects of all example manifests. Each must mean the same afterwards, and show no drift.
+func TestExamplesSurviveAnImport(t *testing.T) {
+	resources := map[string]*object{
+		"Pool": &newPool().(*poolResource).object, "Network": newNetwork().(*object), "Zone": newZone().(*object), "Workflow": newWorkflow().(*object),
+	}
+	files, _ := filepath.Glob("../examples/*.yaml")
+	for _, file := range append(files, "../internal/spec/testdata/full.yaml") {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		objects, err := spec.Parse(file, text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, live := range objects {
+			r := resources[spec.KindOf(live)]
+			if r == nil {
+				continue
+			}
+			if spec.Default(live); live.GetZone() != nil {
+				live.GetZone().Spec.Records = nil // They are resources of their own.
+			}
+			imported := r.refresh(blank(t, r), live)
+			parsed, err := r.parse(imported)
+			if err != nil {
+				t.Fatalf("%s: %s: %v", file, spec.Name(live), err)
+			}
+			if changes := spec.Diff(live, parsed); len(changes) > 0 {
+				t.Errorf("%s: the import changes %s: %v", file, spec.Name(live), changes)
+			}
+			if !r.refresh(imported, proto.CloneOf(live)).Equal(imported) {
+				t.Errorf("%s: %s drifts", file, spec.Name(live))
+			}
+		}
+	}
+}
+
+// blank returns a value of the resource whose attributes are all null.
+func blank(t *testing.T, r *object) tftypes.Value {
+	var resp resource.SchemaResponse
+	r.Schema(t.Context(), resource.SchemaRequest{}, &resp)
+	none := part(r.empty, "metadata")
+	return refreshed(resp.Schema.Type().TerraformType(t.Context()), tftypes.Value{}, none, none)
+}

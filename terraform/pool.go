@@ -1,0 +1,136 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/hashicorp/terraform-plugin-framework/diag"
+	"github.com/hashicorp/terraform-plugin-framework/path"
+	"github.com/hashicorp/terraform-plugin-framework/resource"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/tfsdk"
+	"github.com/hashicorp/terraform-plugin-go/tftypes"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const defaultWait = "30m"
+
+// poolResource is an object that waits for its machines and lists them.
+type poolResource struct{ object }
+
+type machine struct {
+	Name    string `tfsdk:"name"`
+	FQDN    string `tfsdk:"fqdn"`
+	Address string `tfsdk:"address"`
+}
+
+func (r *poolResource) Schema(ctx context.Context, req resource.SchemaRequest, resp *resource.SchemaResponse) {
+	r.object.Schema(ctx, req, resp)
+	output := schema.StringAttribute{Computed: true}
+	resp.Schema.Attributes["wait"] = schema.StringAttribute{
+		Optional: true, Description: "How long to wait until the pool is ready or deleted; 0s does not wait. Default: " + defaultWait + ".",
+	}
+	resp.Schema.Attributes["machines"] = schema.ListNestedAttribute{
+		Computed: true, Description: "The machines that have an address and are not leaving, by number.",
+		NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{"name": output, "fqdn": output, "address": output}},
+	}
+}
+
+func waitOf(v tftypes.Value) (time.Duration, error) {
+	wait, err := time.ParseDuration(cmp.Or(as[string](as[members](v)["wait"]), defaultWait))
+	if err != nil || wait < 0 {
+		return 0, errs.New(errs.Invalid, "wait is not a duration").WithHint(`write "90s" or "1h", for example`)
+	}
+	return wait, nil
+}
+
+func (r *poolResource) ValidateConfig(ctx context.Context, req resource.ValidateConfigRequest, resp *resource.ValidateConfigResponse) {
+	r.object.ValidateConfig(ctx, req, resp)
+	_, err := waitOf(req.Config.Raw)
+	failed(&resp.Diagnostics, "Invalid pool", err)
+}
+
+func (r *poolResource) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
+	if r.object.Create(ctx, req, resp); !resp.Diagnostics.HasError() {
+		r.finish(ctx, &resp.State, &resp.Diagnostics)
+	}
+}
+
+func (r *poolResource) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
+	if r.object.Update(ctx, req, resp); !resp.Diagnostics.HasError() {
+		r.finish(ctx, &resp.State, &resp.Diagnostics)
+	}
+}
+
+func (r *poolResource) finish(ctx context.Context, state *tfsdk.State, diagnostics *diag.Diagnostics) {
+	failed(diagnostics, "The pool was applied, but is not ready", r.await(ctx, state.Raw, "ready"))
+	r.listMachines(ctx, state, diagnostics)
+}
+
+func (r *poolResource) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
+	if r.object.Read(ctx, req, resp); !resp.Diagnostics.HasError() && !resp.State.Raw.IsNull() {
+		r.listMachines(ctx, &resp.State, &resp.Diagnostics)
+	}
+}
+
+// Delete waits for the machines to go, because the pool's network and zone cannot be deleted before.
+func (r *poolResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
+	if r.object.Delete(ctx, req, resp); resp.Diagnostics.HasError() {
+		return
+	}
+	if err := r.await(ctx, req.State.Raw, "gone"); !errs.Is(err, errs.NotFound) {
+		failed(&resp.Diagnostics, "The pool is still being deleted", err)
+	}
+}
+
+// await returns when the pool has the state. It fails if the pool is gone, its rollout halts, or the resource's wait is over.
+func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string) error {
+	wait, err := waitOf(v)
+	if err != nil || wait == 0 {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	var pool *provisionrv1.Pool
+	for change, err := range r.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"pools"}, Pool: nameOf(v)}) {
+		if errs.Is(err, errs.Timeout) {
+			break
+		} else if err != nil {
+			return err
+		}
+		if change.GetBookmark() == nil {
+			pool = change.GetPut().GetPool()
+			continue
+		}
+		if pool == nil {
+			return errs.New(errs.NotFound, "pool %s has been deleted", nameOf(v))
+		}
+		if pool.GetStatus().GetState() == state {
+			return nil
+		}
+		if pool.GetRollout().GetHalted() != "" && pool.GetMetadata().GetDeleted() == nil {
+			break
+		}
+	}
+	return errs.New(errs.Conflict, "pool %s is not %s: %s", nameOf(v), state, cmp.Or(pool.GetStatus().GetMessage(), "the wait is over")).
+		WithHint("see `provisionr rollout status %s`", nameOf(v))
+}
+
+// listMachines includes unhealthy machines, so that a passing failure does not change the resources that use the list.
+func (r *poolResource) listMachines(ctx context.Context, state *tfsdk.State, diagnostics *diag.Diagnostics) {
+	list, err := r.api.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
+		Pool: nameOf(state.Raw), FieldSelector: "status.address,status.phase notin (draining,terminating)", OrderBy: "spec.index,metadata.created",
+	})
+	failed(diagnostics, "Cannot list the pool's machines", err)
+	machines := []machine{}
+	for _, m := range list.GetMachines() {
+		// A replacement has the name of its older predecessor until it takes over.
+		if slot := m.GetSpec().GetSlot(); len(machines) == 0 || machines[len(machines)-1].Name != slot {
+			machines = append(machines, machine{slot, m.GetSpec().GetFqdn(), m.GetStatus().GetAddress()})
+		}
+	}
+	diagnostics.Append(state.SetAttribute(ctx, path.Root("machines"), machines)...)
+}

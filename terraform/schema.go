@@ -1,0 +1,103 @@
+package main
+
+import (
+	"encoding/json"
+	"iter"
+	"sync"
+
+	"github.com/hashicorp/terraform-plugin-framework/attr"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema/planmodifier"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema/stringplanmodifier"
+	"github.com/hashicorp/terraform-plugin-framework/types"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// writable yields the fields that a configuration can set, by name. It omits extends, which refers to another pool in a file,
+// and a zone's records, which are resources of their own.
+func writable(m protoreflect.MessageDescriptor) iter.Seq2[string, protoreflect.FieldDescriptor] {
+	return func(yield func(string, protoreflect.FieldDescriptor) bool) {
+		for i := range m.Fields().Len() {
+			f := m.Fields().Get(i)
+			omitted := spec.OutputOnly(f) || f.FullName() == "provisionr.v1.PoolSpec.extends" || f.FullName() == "provisionr.v1.ZoneSpec.records"
+			if !omitted && !yield(string(f.Name()), f) {
+				return
+			}
+		}
+	}
+}
+
+// nested returns the message of a field whose values are objects, or nil.
+func nested(f protoreflect.FieldDescriptor) protoreflect.MessageDescriptor {
+	if m := f.Message(); m != nil && !f.IsMap() && m.FullName() != "google.protobuf.Duration" {
+		return m
+	}
+	return nil
+}
+
+// body returns the schema of a message. Everything is optional: package spec reports what is missing, as it does for manifests.
+//
+// Messages are blocks and not nested attributes, in which a misspelt name would be dropped without an error.
+func body(m protoreflect.MessageDescriptor) (map[string]schema.Attribute, map[string]schema.Block) {
+	attributes, blocks := map[string]schema.Attribute{}, map[string]schema.Block{}
+	for name, f := range writable(m) {
+		text := descriptions()["v1"+string(m.Name())].Properties[f.JSONName()].Description
+		if nested(f) == nil {
+			attributes[name] = attribute(f, text)
+		} else {
+			blocks[name] = block(nested(f), f.IsList(), text)
+		}
+	}
+	return attributes, blocks
+}
+
+func block(m protoreflect.MessageDescriptor, repeated bool, text string) schema.Block {
+	attributes, blocks := body(m)
+	if repeated {
+		return schema.ListNestedBlock{Description: text, NestedObject: schema.NestedBlockObject{Attributes: attributes, Blocks: blocks}}
+	}
+	return schema.SingleNestedBlock{Description: text, Attributes: attributes, Blocks: blocks}
+}
+
+func attribute(f protoreflect.FieldDescriptor, text string) schema.Attribute {
+	switch t := scalarType(f); {
+	case f.IsList():
+		return schema.ListAttribute{Optional: true, Description: text, ElementType: t}
+	case f.IsMap():
+		return schema.MapAttribute{Optional: true, Description: text, ElementType: scalarType(f.MapValue())}
+	case t == types.BoolType:
+		return schema.BoolAttribute{Optional: true, Description: text}
+	case t == types.NumberType:
+		return schema.NumberAttribute{Optional: true, Description: text}
+	}
+	return schema.StringAttribute{Optional: true, Description: text}
+}
+
+func scalarType(f protoreflect.FieldDescriptor) attr.Type {
+	switch f.Kind() {
+	case protoreflect.BoolKind:
+		return types.BoolType
+	case protoreflect.StringKind, protoreflect.EnumKind, protoreflect.MessageKind:
+		return types.StringType
+	}
+	return types.NumberType
+}
+
+// identifier is an attribute that names the resource, so changing it replaces the resource.
+func identifier(text string) schema.Attribute {
+	return schema.StringAttribute{Required: true, Description: text, PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplace()}}
+}
+
+type definition struct {
+	Properties map[string]struct{ Description string }
+}
+
+// descriptions come from the Swagger document, because descriptors carry no comments.
+var descriptions = sync.OnceValue(func() map[string]definition {
+	var document struct{ Definitions map[string]definition }
+	_ = json.Unmarshal(provisionrv1.OpenAPI(), &document) // It is generated, and only editors' help depends on it.
+	return document.Definitions
+})

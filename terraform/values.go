@@ -1,0 +1,134 @@
+package main
+
+import (
+	"encoding/json"
+	"math/big"
+
+	"github.com/hashicorp/terraform-plugin-go/tftypes"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// members are the attributes of an object, or the entries of a map.
+type members = map[string]tftypes.Value
+
+// as returns the content of a value whose type the schema guarantees. A null or missing value gives the zero value.
+func as[T any](v tftypes.Value) (content T) {
+	if v.Type() != nil {
+		_ = v.As(&content)
+	}
+	return content
+}
+
+// absent returns the value of what a configuration leaves out: null or, for repeated blocks, an empty list.
+func absent(t tftypes.Type) tftypes.Value {
+	if list, ok := t.(tftypes.List); ok && list.ElementType.Is(tftypes.Object{}) {
+		return tftypes.NewValue(t, []tftypes.Value{})
+	}
+	return tftypes.NewValue(t, nil)
+}
+
+// written returns the attributes of v that are fields of m, spelled as in a manifest.
+func written(m protoreflect.MessageDescriptor, v tftypes.Value) map[string]any {
+	out := map[string]any{}
+	for name, f := range writable(m) {
+		attribute := as[members](v)[name]
+		if !attribute.IsNull() && !attribute.Equal(absent(attribute.Type())) {
+			out[f.JSONName()] = writtenValue(f, attribute)
+		}
+	}
+	return out
+}
+
+func writtenValue(f protoreflect.FieldDescriptor, v tftypes.Value) any {
+	switch t := v.Type(); {
+	case v.IsNull():
+		return nil
+	case t.Is(tftypes.Object{}):
+		return written(nested(f), v)
+	case t.Is(tftypes.List{}):
+		items := []any{}
+		for _, item := range as[[]tftypes.Value](v) {
+			items = append(items, writtenValue(f, item))
+		}
+		return items
+	case t.Is(tftypes.Map{}):
+		entries := map[string]any{}
+		for key, entry := range as[members](v) {
+			entries[key] = writtenValue(f, entry)
+		}
+		return entries
+	case t.Is(tftypes.Bool):
+		return as[bool](v)
+	case t.Is(tftypes.Number):
+		n := as[big.Float](v)
+		return json.Number(n.Text('f', -1))
+	}
+	return as[string](v)
+}
+
+// refreshed returns the object to store after reading from the server. Want is what prior means once it has its defaults. Wherever
+// the server agrees with that, prior stays as it is written, so that a default or "120s" for "2m" does not look like drift.
+// Attributes that are not fields of the message stay too.
+func refreshed(t tftypes.Type, prior tftypes.Value, want, live protoreflect.Message) tftypes.Value {
+	out, types := members{}, t.(tftypes.Object).AttributeTypes
+	for name, t := range types {
+		if out[name] = as[members](prior)[name]; out[name].IsNull() {
+			out[name] = absent(t)
+		}
+	}
+	for name, f := range writable(live.Descriptor()) {
+		switch {
+		case want.Has(f) == live.Has(f) && want.Get(f).Equal(live.Get(f)):
+		case live.Has(f) || f.Name() == "size":
+			// A size of zero is not null, which would mean that the size is managed elsewhere.
+			out[name] = refreshedField(f, out[name], want.Get(f), live.Get(f))
+		default:
+			out[name] = absent(types[name])
+		}
+	}
+	return tftypes.NewValue(t, out)
+}
+
+func refreshedField(f protoreflect.FieldDescriptor, prior tftypes.Value, want, live protoreflect.Value) tftypes.Value {
+	switch t := prior.Type().(type) {
+	case tftypes.List:
+		before, items := as[[]tftypes.Value](prior), make([]tftypes.Value, live.List().Len())
+		for i := range items {
+			if i < min(len(before), want.List().Len()) {
+				items[i] = refreshedField(f, before[i], want.List().Get(i), live.List().Get(i))
+			} else {
+				items[i] = refreshedField(f, tftypes.NewValue(t.ElementType, nil), live.List().NewElement(), live.List().Get(i))
+			}
+		}
+		return tftypes.NewValue(t, items)
+	case tftypes.Map:
+		entries := members{}
+		for key, v := range live.Map().Range {
+			entries[key.String()] = refreshedField(f.MapValue(), tftypes.NewValue(t.ElementType, nil), live.Map().NewValue(), v)
+		}
+		return tftypes.NewValue(t, entries)
+	case tftypes.Object:
+		return refreshed(t, prior, want.Message(), live.Message())
+	}
+	return tftypes.NewValue(prior.Type(), scalar(f, live))
+}
+
+func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
+	switch f.Kind() {
+	case protoreflect.MessageKind:
+		return spec.FormatDuration(v.Message().Interface().(*durationpb.Duration).AsDuration())
+	case protoreflect.EnumKind:
+		if known := f.Enum().Values().ByNumber(v.Enum()); known != nil {
+			return spec.EnumName(known)
+		}
+		return v.String()
+	case protoreflect.DoubleKind:
+		// OpenTofu reads 0.1 with 512 bits, which differs from the nearest float64.
+		n, _, _ := big.ParseFloat(v.String(), 10, 512, big.ToNearestEven)
+		return n
+	}
+	return v.Interface()
+}
