@@ -108,6 +108,8 @@ func withConditions(r *http.Request) *http.Request {
 func completeResponse(ctx context.Context, w http.ResponseWriter, resp proto.Message) error {
 	w.Header().Set("Cache-Control", "no-store")
 	switch resp := resp.(type) {
+	case nil:
+		w.Header().Set("Content-Type", "application/json") // A stream begins, and may stay empty.
 	case namedRow:
 		w.Header().Set("ETag", etag.Of(resp.GetMetadata().GetVersion()))
 	case interface{ GetChanges() []*provisionrv1.Change }:

@@ -34,6 +34,8 @@ type sandbox struct {
 	*cluster
 	tools, dir, address string
 	handler             http.Handler
+	// conditional keeps the headers of conditional writes. Their random values stop most requests before the handler.
+	conditional bool
 }
 
 // sandboxToken stands for an admin's token.
@@ -108,6 +110,11 @@ func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer s.Do(r.Context(), nil, "", deleteObject("tokens", name))
 		r.Header.Set("Authorization", "Bearer "+secret)
 	}
+	if !s.conditional {
+		r.Header.Del(ifMatch)
+		r.Header.Del(ifNoneMatch)
+		r.Header.Del(idempotencyKey)
+	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	if strings.HasSuffix(r.URL.Path, "watch") {
@@ -139,14 +146,16 @@ func (s *sandbox) run(command string) {
 func TestOpenAPIDescribesWhatTheServerDoes(t *testing.T) {
 	// Operations are kept apart, so that they do not delete what the others need.
 	for name, selection := range map[string]string{
-		"reads":     "--include-method GET",
-		"writes":    "--include-method-regex POST|PUT --exclude-tag Manifest",
-		"deletions": "--include-method DELETE",
-		"manifests": "--include-tag Manifest",
-		"sequences": "--exclude-tag Manifest --phases stateful",
+		"reads":      "--include-method GET",
+		"writes":     "--include-method-regex POST|PUT --exclude-tag Manifest",
+		"deletions":  "--include-method DELETE",
+		"conditions": "--exclude-method GET --exclude-tag Manifest",
+		"manifests":  "--include-tag Manifest",
+		"sequences":  "--exclude-tag Manifest --phases stateful",
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSandbox(t)
+			s.conditional = name == "conditions"
 			s.run("schemathesis run " + s.address + "/openapi.yaml --suppress-health-check all --phases examples,coverage,fuzzing " + selection + " " + *schemathesisFlags)
 		})
 	}

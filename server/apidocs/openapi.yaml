@@ -48,30 +48,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                objects:
-                  items:
-                    $ref: '#/components/schemas/ObjectInput'
-                  maxItems: 1000
-                  minItems: 1
-                  type: array
-                requestId:
-                  description: 'An idempotency key: a repeated request with the same ID has no further effect. Default: generated.'
-                  maxLength: 64
-                  type:
-                    - string
-                    - "null"
-                wait:
-                  description: 'If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              required:
-                - objects
-              title: ApplyBody
-              type: object
+              $ref: '#/components/schemas/ApplyBody'
           application/yaml:
             schema:
               description: A manifest, as for `provisionr apply -f`.
@@ -153,25 +130,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                keep:
-                  description: 'How long previous keys stay trusted. Default: 30 days, the longest that an agent may be offline.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-                purpose:
-                  anyOf:
-                    - enum:
-                        - ""
-                        - tls
-                        - ssh
-                      type: string
-                    - type: "null"
-                  description: 'Either tls, or ssh for the authority that signs SSH user and host certificates. Default: tls.'
-              title: RotateAuthorityBody
-              type: object
+              $ref: '#/components/schemas/RotateAuthorityBody'
         required: false
       responses:
         4XX:
@@ -195,10 +154,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties: {}
-              title: CreateJoinTokenBody
-              type: object
+              $ref: '#/components/schemas/CreateJoinTokenBody'
         required: false
       responses:
         4XX:
@@ -268,15 +224,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                to:
-                  description: 'The name of a voting member. Default: the most up-to-date one.'
-                  type:
-                    - string
-                    - "null"
-              title: TransferLeadershipBody
-              type: object
+              $ref: '#/components/schemas/TransferLeadershipBody'
         required: false
       responses:
         4XX:
@@ -375,14 +323,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: ActivateZoneKeyBody
-              type: object
+              $ref: '#/components/schemas/ActivateZoneKeyBody'
         required: false
       responses:
         4XX:
@@ -414,14 +355,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: RollZoneKeyBody
-              type: object
+              $ref: '#/components/schemas/RollZoneKeyBody'
         required: false
       responses:
         4XX:
@@ -897,19 +831,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                address:
-                  description: The machine's address in its network. Required unless one is already recorded.
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: AdoptMachineBody
-              type: object
+              $ref: '#/components/schemas/AdoptMachineBody'
         required: false
       responses:
         4XX:
@@ -942,19 +864,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                reason:
-                  maxLength: 255
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: RebootMachineBody
-              type: object
+              $ref: '#/components/schemas/RebootMachineBody'
         required: false
       responses:
         4XX:
@@ -987,19 +897,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                dryRun:
-                  description: Report what would be lost without changing anything.
-                  type:
-                    - boolean
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: RemoveMachineBody
-              type: object
+              $ref: '#/components/schemas/RemoveMachineBody'
         required: false
       responses:
         4XX:
@@ -1032,24 +930,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                cancel:
-                  description: Withdraw the request, provided that the replacement has not started.
-                  type:
-                    - boolean
-                    - "null"
-                reason:
-                  maxLength: 255
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: ReplaceMachineBody
-              type: object
+              $ref: '#/components/schemas/ReplaceMachineBody'
         required: false
       responses:
         4XX:
@@ -1073,37 +954,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                command:
-                  description: The program and its arguments. Runs without a shell.
-                  items:
-                    type: string
-                  maxItems: 1000
-                  minItems: 1
-                  type: array
-                selector:
-                  description: A machine (by ID, slot or FQDN), pool/NAME or all.
-                  maxLength: 255
-                  minLength: 1
-                  type: string
-                stdin:
-                  contentEncoding: base64
-                  description: The command's standard input, at most 1 MiB.
-                  type:
-                    - string
-                    - "null"
-                timeout:
-                  description: 'The command''s process group is killed after this time. Default: 60s.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              required:
-                - selector
-                - command
-              title: ExecBody
-              type: object
+              $ref: '#/components/schemas/ExecBody'
         required: true
       responses:
         4XX:
@@ -1127,23 +978,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                selector:
-                  description: A machine (by ID, slot or FQDN), pool/NAME or all.
-                  maxLength: 255
-                  minLength: 1
-                  type: string
-                timeout:
-                  description: 'How long to wait for each agent to reconnect. Default: 180s.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              required:
-                - selector
-              title: UpgradeAgentsBody
-              type: object
+              $ref: '#/components/schemas/UpgradeAgentsBody'
         required: true
       responses:
         4XX:
@@ -1285,18 +1120,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                objects:
-                  items:
-                    $ref: '#/components/schemas/ObjectInput'
-                  maxItems: 1000
-                  minItems: 1
-                  type: array
-              required:
-                - objects
-              title: PlanBody
-              type: object
+              $ref: '#/components/schemas/PlanBody'
           application/yaml:
             schema:
               description: A manifest, as for `provisionr apply -f`.
@@ -1323,29 +1147,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                objects:
-                  description: The objects of a manifest. If empty, the current desired state is used.
-                  items:
-                    $ref: '#/components/schemas/ObjectInput'
-                  maxItems: 1000
-                  type:
-                    - array
-                    - "null"
-                pool:
-                  description: 'Restricts the result to one pool. Default: the pools among the objects, or all pools if there are no objects.'
-                  type:
-                    - string
-                    - "null"
-                timeout:
-                  description: 'How long to wait for each machine. Default: 30s.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              title: PlanMachinesBody
-              type: object
+              $ref: '#/components/schemas/PlanMachinesBody'
           application/yaml:
             schema:
               description: A manifest, as for `provisionr apply -f`.
@@ -1522,21 +1324,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                requestId:
-                  type:
-                    - string
-                    - "null"
-                size:
-                  format: int64
-                  maximum: 10000
-                  minimum: 0
-                  type:
-                    - integer
-                    - "null"
-              title: ScalePoolBody
-              type: object
+              $ref: '#/components/schemas/ScalePoolBody'
         required: false
       responses:
         4XX:
@@ -1623,16 +1411,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                timeout:
-                  description: 'How long to wait for results. Default: 60s.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              title: VerifyPoolBody
-              type: object
+              $ref: '#/components/schemas/VerifyPoolBody'
         required: false
       responses:
         4XX:
@@ -1808,19 +1587,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                dryRun:
-                  description: Report what would be lost without changing anything.
-                  type:
-                    - boolean
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: LoseProviderBody
-              type: object
+              $ref: '#/components/schemas/LoseProviderBody'
         required: false
       responses:
         4XX:
@@ -2057,19 +1824,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                reason:
-                  maxLength: 255
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: AbortRolloutBody
-              type: object
+              $ref: '#/components/schemas/AbortRolloutBody'
         required: false
       responses:
         4XX:
@@ -2103,19 +1858,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                reason:
-                  maxLength: 255
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: PauseRolloutBody
-              type: object
+              $ref: '#/components/schemas/PauseRolloutBody'
         required: false
       responses:
         4XX:
@@ -2149,26 +1892,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                atOnce:
-                  description: Apply the current generation to all machines immediately, even if that causes an outage. Replacements still wait for their turns.
-                  type:
-                    - boolean
-                    - "null"
-                generation:
-                  anyOf:
-                    - pattern: ^-?[0-9]+$
-                      type: string
-                    - type: integer
-                    - type: "null"
-                  description: If set, the request fails unless this is the current generation.
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: ResumeRolloutBody
-              type: object
+              $ref: '#/components/schemas/ResumeRolloutBody'
         required: false
       responses:
         4XX:
@@ -2201,33 +1925,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                dryRun:
-                  description: Report the changes without making them.
-                  type:
-                    - boolean
-                    - "null"
-                generation:
-                  anyOf:
-                    - pattern: ^-?[0-9]+$
-                      type: string
-                    - type: integer
-                    - type: "null"
-                  description: If set, the request fails unless this is the current generation.
-                requestId:
-                  type:
-                    - string
-                    - "null"
-                to:
-                  anyOf:
-                    - pattern: ^-?[0-9]+$
-                      type: string
-                    - type: integer
-                    - type: "null"
-                  description: 'The generation to restore. Default: the latest earlier generation that was proven on all machines.'
-              title: UndoRolloutBody
-              type: object
+              $ref: '#/components/schemas/UndoRolloutBody'
         required: false
       responses:
         4XX:
@@ -2253,24 +1951,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                pool:
-                  description: If empty, all pools are paused.
-                  type:
-                    - string
-                    - "null"
-                reason:
-                  maxLength: 255
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: PauseRolloutsBody
-              type: object
+              $ref: '#/components/schemas/PauseRolloutsBody'
         required: false
       responses:
         4XX:
@@ -2296,31 +1977,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                atOnce:
-                  description: Apply the current generation to all machines immediately, even if that causes an outage. Replacements still wait for their turns.
-                  type:
-                    - boolean
-                    - "null"
-                generation:
-                  anyOf:
-                    - pattern: ^-?[0-9]+$
-                      type: string
-                    - type: integer
-                    - type: "null"
-                  description: If set, the request fails unless this is the current generation.
-                pool:
-                  description: If empty, the cluster-wide pause ends. Pools that were paused individually stay paused.
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              title: ResumeRolloutsBody
-              type: object
+              $ref: '#/components/schemas/ResumeRolloutsBody'
         required: false
       responses:
         4XX:
@@ -2431,19 +2088,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                requestId:
-                  type:
-                    - string
-                    - "null"
-                value:
-                  contentEncoding: base64
-                  type:
-                    - string
-                    - "null"
-              title: PutSecretBody
-              type: object
+              $ref: '#/components/schemas/PutSecretBody'
         required: false
       responses:
         4XX:
@@ -2526,15 +2171,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                level:
-                  description: One of debug, info, warn and error.
-                  type:
-                    - string
-                    - "null"
-              title: SetLogLevelBody
-              type: object
+              $ref: '#/components/schemas/SetLogLevelBody'
         required: false
       responses:
         4XX:
@@ -2576,10 +2213,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties: {}
-              title: EndSessionBody
-              type: object
+              $ref: '#/components/schemas/EndSessionBody'
         required: false
       responses:
         4XX:
@@ -2621,23 +2255,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                publicKey:
-                  description: The public key in authorized_keys(5) format.
-                  maxLength: 16384
-                  minLength: 1
-                  type: string
-                ttl:
-                  description: 'The certificate''s lifetime. Default: 1h. Maximum: 24h.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              required:
-                - publicKey
-              title: SignSshKeyBody
-              type: object
+              $ref: '#/components/schemas/SignSshKeyBody'
         required: true
       responses:
         4XX:
@@ -2700,43 +2318,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                name:
-                  description: 'The token''s name. Default: generated.'
-                  type:
-                    - string
-                    - "null"
-                pools:
-                  description: 'Restricts the token to these pools. Default: everything that the user may access.'
-                  items:
-                    maxLength: 63
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  maxItems: 256
-                  type:
-                    - array
-                    - "null"
-                  uniqueItems: true
-                role:
-                  anyOf:
-                    - $ref: '#/components/schemas/Role'
-                    - type: integer
-                    - type: "null"
-                  description: 'Cannot exceed the user''s role. Default: the user''s role.'
-                ttl:
-                  description: 'The lifetime. Default: 90 days. Maximum: 365 days.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-                user:
-                  description: 'The user that the bearer acts as. Default: the caller.'
-                  type:
-                    - string
-                    - "null"
-              title: CreateTokenBody
-              type: object
+              $ref: '#/components/schemas/CreateTokenBody'
         required: false
       responses:
         4XX:
@@ -2872,22 +2454,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                csr:
-                  contentEncoding: base64
-                  description: 'A PKCS #10 certificate signing request in DER. The names in it are ignored.'
-                  type: string
-                ttl:
-                  description: 'The lifetime. Default: 90 days. Maximum: 365 days.'
-                  pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
-                  type:
-                    - string
-                    - "null"
-              required:
-                - csr
-              title: IssueCertificateBody
-              type: object
+              $ref: '#/components/schemas/IssueCertificateBody'
         required: true
       responses:
         4XX:
@@ -3311,30 +2878,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                approve:
-                  type:
-                    - boolean
-                    - "null"
-                comment:
-                  maxLength: 1024
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-                shown:
-                  description: What the user was shown. If given, the answer is refused unless it matches the current request.
-                  items:
-                    type: string
-                  type:
-                    - array
-                    - "null"
-              title: AnswerApprovalBody
-              type: object
+              $ref: '#/components/schemas/AnswerApprovalBody'
         required: false
       responses:
         4XX:
@@ -3373,30 +2917,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                action:
-                  description: One of pause, resume, retry, skip and cancel.
-                  enum:
-                    - pause
-                    - resume
-                    - retry
-                    - skip
-                    - cancel
-                  type: string
-                reason:
-                  maxLength: 1024
-                  type:
-                    - string
-                    - "null"
-                requestId:
-                  type:
-                    - string
-                    - "null"
-              required:
-                - action
-              title: SteerWorkflowRunBody
-              type: object
+              $ref: '#/components/schemas/SteerWorkflowRunBody'
         required: true
       responses:
         4XX:
@@ -3552,28 +3073,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              properties:
-                dryRun:
-                  description: Describes the steps without starting a run.
-                  type:
-                    - boolean
-                    - "null"
-                key:
-                  description: An idempotency key. If a run with this key exists, it is returned instead.
-                  maxLength: 128
-                  type:
-                    - string
-                    - "null"
-                parameters:
-                  additionalProperties:
-                    type: string
-                  maxProperties: 32
-                  type:
-                    - object
-                    - "null"
-              title: RunWorkflowBody
-              type: object
+              $ref: '#/components/schemas/RunWorkflowBody'
         required: false
       responses:
         4XX:
@@ -3823,54 +3323,7 @@ paths:
         content:
           application/json:
             schema:
-              additionalProperties: false
-              description: StaticRecord defines the DNS records of one name.
-              properties:
-                addresses:
-                  description: IPv4 and IPv6 addresses, served as A and AAAA records.
-                  items:
-                    type: string
-                  maxItems: 64
-                  type:
-                    - array
-                    - "null"
-                caa:
-                  description: CAA records (RFC 8659), for example `0 issue "ca.example.net"`. On @, they replace the default record that forbids all certificate issuance.
-                  items:
-                    maxLength: 255
-                    minLength: 1
-                    type: string
-                  maxItems: 16
-                  type:
-                    - array
-                    - "null"
-                cname:
-                  description: The target of a CNAME record, relative to the domain unless it ends in a dot. Cannot be combined with other record types.
-                  maxLength: 253
-                  pattern: ^([a-z0-9_]([-a-z0-9_.]*[a-z0-9.])?)?$
-                  type:
-                    - string
-                    - "null"
-                services:
-                  description: SRV records (RFC 2782).
-                  items:
-                    $ref: '#/components/schemas/ServiceRecordInput'
-                  maxItems: 32
-                  type:
-                    - array
-                    - "null"
-                text:
-                  description: TXT records.
-                  items:
-                    maxLength: 1024
-                    minLength: 1
-                    type: string
-                  maxItems: 32
-                  type:
-                    - array
-                    - "null"
-              title: PutRecordBody
-              type: object
+              $ref: '#/components/schemas/PutRecordBody'
         required: false
       responses:
         4XX:
@@ -3929,6 +3382,27 @@ components:
             $ref: '#/components/schemas/Problem'
       description: The call failed. The type is application/json if the client accepts only that.
   schemas:
+    AbortRolloutBody:
+      additionalProperties: false
+      properties:
+        reason:
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
+    ActivateZoneKeyBody:
+      additionalProperties: false
+      properties:
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     AddressClaim:
       description: AddressClaim assigns a network address to a machine. Its metadata name is NETWORK/ADDRESS.
       properties:
@@ -3979,6 +3453,19 @@ components:
             - type: integer
             - type: "null"
           description: The log index at which the address was released. The least recently released address is reused first.
+      type: object
+    AdoptMachineBody:
+      additionalProperties: false
+      properties:
+        address:
+          description: The machine's address in its network. Required unless one is already recorded.
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
       type: object
     AdoptMachineResponse:
       properties:
@@ -4108,6 +3595,54 @@ components:
           type:
             - string
             - "null"
+      type: object
+    AnswerApprovalBody:
+      additionalProperties: false
+      properties:
+        approve:
+          type:
+            - boolean
+            - "null"
+        comment:
+          maxLength: 1024
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+        shown:
+          description: What the user was shown. If given, the answer is refused unless it matches the current request.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+      type: object
+    ApplyBody:
+      additionalProperties: false
+      properties:
+        objects:
+          items:
+            $ref: '#/components/schemas/ObjectInput'
+          maxItems: 1000
+          minItems: 1
+          type: array
+        requestId:
+          description: 'An idempotency key: a repeated request with the same ID has no further effect. Default: generated.'
+          maxLength: 64
+          type:
+            - string
+            - "null"
+        wait:
+          description: 'If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+      required:
+        - objects
       type: object
     ApplyResponse:
       properties:
@@ -5035,6 +4570,10 @@ components:
         - CONSISTENCY_LEADER
         - CONSISTENCY_LINEARIZABLE
       type: string
+    CreateJoinTokenBody:
+      additionalProperties: false
+      properties: {}
+      type: object
     CreateJoinTokenResponse:
       properties:
         expires:
@@ -5044,6 +4583,43 @@ components:
           type: string
       required:
         - token
+      type: object
+    CreateTokenBody:
+      additionalProperties: false
+      properties:
+        name:
+          description: 'The token''s name. Default: generated.'
+          type:
+            - string
+            - "null"
+        pools:
+          description: 'Restricts the token to these pools. Default: everything that the user may access.'
+          items:
+            maxLength: 63
+            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+            type: string
+          maxItems: 256
+          type:
+            - array
+            - "null"
+          uniqueItems: true
+        role:
+          anyOf:
+            - $ref: '#/components/schemas/Role'
+            - type: integer
+            - type: "null"
+          description: 'Cannot exceed the user''s role. Default: the user''s role.'
+        ttl:
+          description: 'The lifetime. Default: 90 days. Maximum: 365 days.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        user:
+          description: 'The user that the bearer acts as. Default: the caller.'
+          type:
+            - string
+            - "null"
       type: object
     CreateTokenResponse:
       properties:
@@ -5444,6 +5020,10 @@ components:
         - ports
         - to
       type: object
+    EndSessionBody:
+      additionalProperties: false
+      properties: {}
+      type: object
     Endpoint:
       description: Endpoint overrides the address or the trusted certificates of a cloud API.
       properties:
@@ -5578,6 +5158,37 @@ components:
           type:
             - boolean
             - "null"
+      type: object
+    ExecBody:
+      additionalProperties: false
+      properties:
+        command:
+          description: The program and its arguments. Runs without a shell.
+          items:
+            type: string
+          maxItems: 1000
+          minItems: 1
+          type: array
+        selector:
+          description: A machine (by ID, slot or FQDN), pool/NAME or all.
+          maxLength: 255
+          minLength: 1
+          type: string
+        stdin:
+          contentEncoding: base64
+          description: The command's standard input, at most 1 MiB.
+          type:
+            - string
+            - "null"
+        timeout:
+          description: 'The command''s process group is killed after this time. Default: 60s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+      required:
+        - selector
+        - command
       type: object
     ExecResponse:
       properties:
@@ -6705,6 +6316,22 @@ components:
             - string
             - "null"
       type: object
+    IssueCertificateBody:
+      additionalProperties: false
+      properties:
+        csr:
+          contentEncoding: base64
+          description: 'A PKCS #10 certificate signing request in DER. The names in it are ignored.'
+          type: string
+        ttl:
+          description: 'The lifetime. Default: 90 days. Maximum: 365 days.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+      required:
+        - csr
+      type: object
     IssueCertificateResponse:
       properties:
         certificate:
@@ -7357,6 +6984,19 @@ components:
         owner:
           description: The name of the server whose host runs the machines.
           maxLength: 63
+          type:
+            - string
+            - "null"
+      type: object
+    LoseProviderBody:
+      additionalProperties: false
+      properties:
+        dryRun:
+          description: Report what would be lost without changing anything.
+          type:
+            - boolean
+            - "null"
+        requestId:
           type:
             - string
             - "null"
@@ -9295,6 +8935,37 @@ components:
       required:
         - name
       type: object
+    PauseRolloutBody:
+      additionalProperties: false
+      properties:
+        reason:
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
+    PauseRolloutsBody:
+      additionalProperties: false
+      properties:
+        pool:
+          description: If empty, all pools are paused.
+          type:
+            - string
+            - "null"
+        reason:
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     Phase:
       description: Phase is a stage in a machine's lifecycle.
       enum:
@@ -9451,6 +9122,41 @@ components:
             - array
             - "null"
           uniqueItems: true
+      type: object
+    PlanBody:
+      additionalProperties: false
+      properties:
+        objects:
+          items:
+            $ref: '#/components/schemas/ObjectInput'
+          maxItems: 1000
+          minItems: 1
+          type: array
+      required:
+        - objects
+      type: object
+    PlanMachinesBody:
+      additionalProperties: false
+      properties:
+        objects:
+          description: The objects of a manifest. If empty, the current desired state is used.
+          items:
+            $ref: '#/components/schemas/ObjectInput'
+          maxItems: 1000
+          type:
+            - array
+            - "null"
+        pool:
+          description: 'Restricts the result to one pool. Default: the pools among the objects, or all pools if there are no objects.'
+          type:
+            - string
+            - "null"
+        timeout:
+          description: 'How long to wait for each machine. Default: 30s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
       type: object
     PlanMachinesResponse:
       properties:
@@ -10529,6 +10235,67 @@ components:
             - object
             - "null"
       type: object
+    PutRecordBody:
+      additionalProperties: false
+      description: StaticRecord defines the DNS records of one name.
+      properties:
+        addresses:
+          description: IPv4 and IPv6 addresses, served as A and AAAA records.
+          items:
+            type: string
+          maxItems: 64
+          type:
+            - array
+            - "null"
+        caa:
+          description: CAA records (RFC 8659), for example `0 issue "ca.example.net"`. On @, they replace the default record that forbids all certificate issuance.
+          items:
+            maxLength: 255
+            minLength: 1
+            type: string
+          maxItems: 16
+          type:
+            - array
+            - "null"
+        cname:
+          description: The target of a CNAME record, relative to the domain unless it ends in a dot. Cannot be combined with other record types.
+          maxLength: 253
+          pattern: ^([a-z0-9_]([-a-z0-9_.]*[a-z0-9.])?)?$
+          type:
+            - string
+            - "null"
+        services:
+          description: SRV records (RFC 2782).
+          items:
+            $ref: '#/components/schemas/ServiceRecordInput'
+          maxItems: 32
+          type:
+            - array
+            - "null"
+        text:
+          description: TXT records.
+          items:
+            maxLength: 1024
+            minLength: 1
+            type: string
+          maxItems: 32
+          type:
+            - array
+            - "null"
+      type: object
+    PutSecretBody:
+      additionalProperties: false
+      properties:
+        requestId:
+          type:
+            - string
+            - "null"
+        value:
+          contentEncoding: base64
+          type:
+            - string
+            - "null"
+      type: object
     QemuProvider:
       description: QemuProvider runs virtual machines on the host of one server.
       properties:
@@ -10654,6 +10421,19 @@ components:
             - string
             - "null"
       type: object
+    RebootMachineBody:
+      additionalProperties: false
+      properties:
+        reason:
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     Record:
       description: Record is one DNS record in presentation form (RFC 1035 section 5.1).
       properties:
@@ -10688,6 +10468,19 @@ components:
       required:
         - command
         - effect
+      type: object
+    RemoveMachineBody:
+      additionalProperties: false
+      properties:
+        dryRun:
+          description: Report what would be lost without changing anything.
+          type:
+            - boolean
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
       type: object
     RemoveMachineResponse:
       properties:
@@ -10724,6 +10517,24 @@ components:
         - kind
         - name
         - pool
+      type: object
+    ReplaceMachineBody:
+      additionalProperties: false
+      properties:
+        cancel:
+          description: Withdraw the request, provided that the replacement has not started.
+          type:
+            - boolean
+            - "null"
+        reason:
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
       type: object
     Repository:
       description: 'Repository is a signed package source: an apt source in deb822 form (sources.list(5)), or a dnf repository (dnf.conf(5)).'
@@ -10872,6 +10683,51 @@ components:
         - differs
         - error
       type: object
+    ResumeRolloutBody:
+      additionalProperties: false
+      properties:
+        atOnce:
+          description: Apply the current generation to all machines immediately, even if that causes an outage. Replacements still wait for their turns.
+          type:
+            - boolean
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: If set, the request fails unless this is the current generation.
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
+    ResumeRolloutsBody:
+      additionalProperties: false
+      properties:
+        atOnce:
+          description: Apply the current generation to all machines immediately, even if that causes an outage. Replacements still wait for their turns.
+          type:
+            - boolean
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: If set, the request fails unless this is the current generation.
+        pool:
+          description: If empty, the cluster-wide pause ends. Pools that were paused individually stay paused.
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     Revision:
       description: Revision is a pool's spec at one generation. The latest 20 are kept, plus any that machines still use.
       properties:
@@ -10974,6 +10830,14 @@ components:
         - ROLE_OPERATOR
         - ROLE_ADMIN
       type: string
+    RollZoneKeyBody:
+      additionalProperties: false
+      properties:
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     Rollout:
       description: Rollout is the stored progress of a pool's rollout.
       properties:
@@ -11363,6 +11227,25 @@ components:
         - machines
         - asks
       type: object
+    RotateAuthorityBody:
+      additionalProperties: false
+      properties:
+        keep:
+          description: 'How long previous keys stay trusted. Default: 30 days, the longest that an agent may be offline.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        purpose:
+          anyOf:
+            - enum:
+                - ""
+                - tls
+                - ssh
+              type: string
+            - type: "null"
+          description: 'Either tls, or ssh for the authority that signs SSH user and host certificates. Default: tls.'
+      type: object
     RotateAuthorityResponse:
       properties:
         until:
@@ -11411,6 +11294,28 @@ components:
       required:
         - to
         - via
+      type: object
+    RunWorkflowBody:
+      additionalProperties: false
+      properties:
+        dryRun:
+          description: Describes the steps without starting a run.
+          type:
+            - boolean
+            - "null"
+        key:
+          description: An idempotency key. If a run with this key exists, it is returned instead.
+          maxLength: 128
+          type:
+            - string
+            - "null"
+        parameters:
+          additionalProperties:
+            type: string
+          maxProperties: 32
+          type:
+            - object
+            - "null"
       type: object
     RunWorkflowResponse:
       properties:
@@ -11572,6 +11477,21 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
+            - "null"
+      type: object
+    ScalePoolBody:
+      additionalProperties: false
+      properties:
+        requestId:
+          type:
+            - string
+            - "null"
+        size:
+          format: int64
+          maximum: 10000
+          minimum: 0
+          type:
+            - integer
             - "null"
       type: object
     ScaleTo:
@@ -12287,6 +12207,15 @@ components:
             - string
             - "null"
       type: object
+    SetLogLevelBody:
+      additionalProperties: false
+      properties:
+        level:
+          description: One of debug, info, warn and error.
+          type:
+            - string
+            - "null"
+      type: object
     SetLogLevelResponse:
       properties:
         previous:
@@ -12294,6 +12223,23 @@ components:
           type: string
       required:
         - previous
+      type: object
+    SignSshKeyBody:
+      additionalProperties: false
+      properties:
+        publicKey:
+          description: The public key in authorized_keys(5) format.
+          maxLength: 16384
+          minLength: 1
+          type: string
+        ttl:
+          description: 'The certificate''s lifetime. Default: 1h. Maximum: 24h.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+      required:
+        - publicKey
       type: object
     SignSshKeyResponse:
       properties:
@@ -12668,6 +12614,30 @@ components:
         - changed
         - message
       type: object
+    SteerWorkflowRunBody:
+      additionalProperties: false
+      properties:
+        action:
+          description: One of pause, resume, retry, skip and cancel.
+          enum:
+            - pause
+            - resume
+            - retry
+            - skip
+            - cancel
+          type: string
+        reason:
+          maxLength: 1024
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      required:
+        - action
+      type: object
     StepMachines:
       description: StepMachines names the machines of a step.
       properties:
@@ -13035,6 +13005,15 @@ components:
         - name
         - secret
       type: object
+    TransferLeadershipBody:
+      additionalProperties: false
+      properties:
+        to:
+          description: 'The name of a voting member. Default: the most up-to-date one.'
+          type:
+            - string
+            - "null"
+      type: object
     TransferLeadershipResponse:
       properties:
         leader:
@@ -13120,6 +13099,33 @@ components:
             - string
             - "null"
       type: object
+    UndoRolloutBody:
+      additionalProperties: false
+      properties:
+        dryRun:
+          description: Report the changes without making them.
+          type:
+            - boolean
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: If set, the request fails unless this is the current generation.
+        requestId:
+          type:
+            - string
+            - "null"
+        to:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: 'The generation to restore. Default: the latest earlier generation that was proven on all machines.'
+      type: object
     UndoRolloutResponse:
       properties:
         change:
@@ -13137,6 +13143,23 @@ components:
       required:
         - to
         - generation
+      type: object
+    UpgradeAgentsBody:
+      additionalProperties: false
+      properties:
+        selector:
+          description: A machine (by ID, slot or FQDN), pool/NAME or all.
+          maxLength: 255
+          minLength: 1
+          type: string
+        timeout:
+          description: 'How long to wait for each agent to reconnect. Default: 180s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+      required:
+        - selector
       type: object
     UpgradeAgentsResponse:
       properties:
@@ -13467,6 +13490,16 @@ components:
             - array
             - "null"
           uniqueItems: true
+      type: object
+    VerifyPoolBody:
+      additionalProperties: false
+      properties:
+        timeout:
+          description: 'How long to wait for results. Default: 60s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
       type: object
     Version:
       description: Version is a position in the history of one cluster. Versions compare by incarnation, then index, then sub.

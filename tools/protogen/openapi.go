@@ -204,8 +204,8 @@ func (doc *openAPI) requestBody(request protoreflect.MessageDescriptor, r route)
 		body, prefix = request.Fields().ByName(protoreflect.Name(r.body)).Message(), r.body+"."
 	}
 	schema := doc.message(body, inBody, func(f protoreflect.FieldDescriptor) bool { return !r.sets(prefix + string(f.Name())) })
-	schema["title"] = r.id + "Body"
-	content := object{"application/json": object{"schema": schema}}
+	doc.Components["schemas"][r.id+"Body"] = schema
+	content := object{"application/json": object{"schema": ref("schemas", r.id+"Body")}}
 	if request.Fields().ByName("objects") != nil {
 		content["application/yaml"] = object{"schema": object{"description": "A manifest, as for `provisionr apply -f`."}}
 	}
