@@ -170,9 +170,11 @@ func (d *dev) withoutServers(t *testing.T) {
 	d.proven("plain")
 }
 
-// shiftedTime gives the machines a clock to follow that is wrong.
+// shiftedTime gives the machines a clock to follow that is wrong. Both verify and Prometheus must notice.
 func (d *dev) shiftedTime(t *testing.T) {
-	const address = "10.214.2.250"
+	const address, alert = "10.214.2.250", `ALERTS{alertname="ProvisionrClockWrong", alertstate="firing", machine="plain-1"}`
+	monitor := d.startPrometheus(t)
+	monitor.awaitResult(`count(provisionr_machine_memory_bytes{pool="plain"} > 0) == 3 unless on () ` + alert)
 	link := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", "10.214.2.1/32"))[1]
 	output(t, "ip", "addr", "add", address+"/32", "dev", link)
 	conn, err := net.ListenPacket("udp", address+":123")
@@ -195,7 +197,10 @@ func (d *dev) shiftedTime(t *testing.T) {
 		}
 		return nil
 	})
+	monitor.awaitResult(alert)
+	monitor.awaitDashboard(t)
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(plain, 3, "")), "--yes", "--no-wait")
 	d.waitReady("plain", 3)
 	d.proven("plain")
+	monitor.awaitResult("absent(" + alert + ")")
 }

@@ -88,6 +88,8 @@ type Config struct {
 	OIDC signin.OIDC
 	// APIRateLimit is the number of requests per second for each credential. Default: auth.DefaultRateLimit.
 	APIRateLimit int
+	// OTLPEndpoint is the URL of the collector that receives traces. Default: nothing is traced.
+	OTLPEndpoint string
 	// LogLevel is the level of Logger, which the API may change. Default: the level is fixed.
 	LogLevel *slog.LevelVar
 	// Simulate runs the agent of a simulated machine until ctx ends. Default: machines of the provider sim never join.

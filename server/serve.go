@@ -95,10 +95,11 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 
 func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	log := s.config.Logger.With("part", "api")
+	metrics := s.newMetrics()
 	door, err := auth.New(auth.Config{
 		State: func() auth.Records { return s.store.Read() }, Roots: s.roots, RateLimit: s.config.APIRateLimit,
 		Public:  []string{api.JoinMethod, provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName},
-		Current: s.current.Load, Audit: s.trail.Append, Logger: log,
+		Current: s.current.Load, Audit: s.trail.Append, Rejected: metrics.CountRejection, Logger: log,
 		Changed: func() <-chan struct{} {
 			return s.store.Watch(state.TableUsers, state.TableTokens, state.TableMembers, state.TableAuthorities, state.TableRevocations)
 		},
@@ -115,7 +116,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	if err != nil {
 		return err
 	}
-	service, err := api.New(api.Config{
+	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
 		Firewall: reconcile.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
@@ -152,7 +153,7 @@ func (s *Server) bootHandler() (http.Handler, error) {
 
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	loop, err := reconcile.New(reconcile.Config{
-		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca, OpenSecret: s.ca.OpenSecret,
+		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
 		Agents: s.fleet, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {
@@ -186,6 +187,9 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 		Notify: s.notifyAll,
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
+	if s.tracer != nil {
+		group.Go(func() error { return s.node.LeaderLoop(ctx, s.tracer.Follow) })
+	}
 	s.startNotices(ctx, group)
 	s.startMaintenance(ctx, group)
 	return nil

@@ -31,6 +31,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/remote"
 	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/tracing"
 	"github.com/provisionr/provisionr/server/zonekeys"
 )
 
@@ -58,6 +59,8 @@ type Server struct {
 	// actor changes things for runs of workflows.
 	actor *api.Actor
 	trail *audit.Trail
+	// tracer is nil unless traces are configured.
+	tracer *tracing.Tracer
 	// backups is nil unless backups are configured.
 	backups *backup.Scheduler
 	// targets receive notifications.
@@ -159,6 +162,9 @@ func (s *Server) runParts(asked context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	defer s.close(cancel, group)
 
+	if err := s.startTracing(); err != nil {
+		return err
+	}
 	begin, err := s.belong(ctx)
 	if err != nil {
 		return err
@@ -211,6 +217,9 @@ func (s *Server) close(cancel context.CancelFunc, group *errgroup.Group) {
 	}
 	if err := s.trail.Close(); err != nil {
 		s.config.Logger.Error("cannot close the audit trail", "err", err)
+	}
+	if s.tracer != nil {
+		s.tracer.Close()
 	}
 	if s.conns != nil {
 		s.conns.Close()

@@ -108,6 +108,8 @@ func TestOwners(t *testing.T) {
 		{"github.com/vishvananda/netlink", []string{"server/host", "server/provider/local", "e2e"}},
 		{"github.com/aws/aws-sdk-go-v2", []string{"server/provider/aws", "server/backup"}},
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
+		{"github.com/prometheus", []string{"server/metrics"}},
+		{"go.opentelemetry.io", []string{"server/tracing"}},
 		{"filippo.io/age", []string{"server/backup"}},
 		{"github.com/aws/smithy-go", []string{"server/provider/aws"}},
 		{"google.golang.org/api", []string{"server/provider/gce"}},

@@ -28,6 +28,8 @@ import (
 const (
 	// MaxRequest bounds one request, in bytes.
 	MaxRequest = 8 << 20
+	// MaxConnections bounds the open connections of one server. Further ones wait.
+	MaxConnections = 32768
 	// MaxWatches bounds the watches that run at a time on one server.
 	MaxWatches = 1000
 	// FanOut bounds how many machines one call works on at a time.
@@ -149,6 +151,12 @@ type Config struct {
 	Fault func() error
 	// SignIn signs people in. Default: the service is not offered.
 	SignIn provisionrv1.SignInServiceServer
+	// Routes are further handlers for authenticated callers, by ServeMux pattern. They check roles themselves. Default: none.
+	Routes map[string]http.HandlerFunc
+	// RequestContext returns the context in which to serve a request. Default: the request's own.
+	RequestContext func(*http.Request) context.Context
+	// Observe is called when a call begins. It returns the call's context, and a function that gets its result. Default: none.
+	Observe func(ctx context.Context, method string) (context.Context, func(error))
 	// AuditTrail reads the audit trail. Default: there is none.
 	AuditTrail AuditTrail
 	// LogLevel is the level of Logger. Default: it cannot be changed.
@@ -221,6 +229,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.VpnNodes == nil {
 		c.VpnNodes = func(*state.Snapshot, string, string) []*agentv1.VpnNode { return nil }
+	}
+	if c.Observe == nil {
+		c.Observe = func(ctx context.Context, _ string) (context.Context, func(error)) { return ctx, func(error) {} }
 	}
 	if c.Fault == nil {
 		c.Fault = func() error { return nil }

@@ -33,10 +33,12 @@ func newChain(b *base) (*chain, error) {
 }
 
 func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	ctx, done := c.base.Observe(ctx, info.FullMethod)
 	defer func() {
 		if p := recover(); p != nil {
 			resp, err = nil, c.panicError(ctx, info.FullMethod, p)
 		}
+		done(err)
 	}()
 	resp, err = c.door.Unary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
 		if err := c.check(req); err != nil {
@@ -51,16 +53,26 @@ func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 }
 
 func (c *chain) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+	ctx, done := c.base.Observe(ss.Context(), info.FullMethod)
 	defer func() {
 		if p := recover(); p != nil {
 			err = c.panicError(ss.Context(), info.FullMethod, p)
 		}
+		done(err)
 	}()
-	err = c.door.Stream(srv, ss, info, func(srv any, ss grpc.ServerStream) error {
+	err = c.door.Stream(srv, observed{ss, ctx}, info, func(srv any, ss grpc.ServerStream) error {
 		return handler(srv, &checked{ServerStream: ss, chain: c, method: info.FullMethod})
 	})
 	return c.kinded(ss.Context(), info.FullMethod, err)
 }
+
+// observed is a stream with the context that Observe returned.
+type observed struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (s observed) Context() context.Context { return s.ctx }
 
 // checked is a stream whose requests are validated.
 type checked struct {

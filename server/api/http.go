@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"time"
 
+	"golang.org/x/net/netutil"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/apidocs"
@@ -24,12 +26,20 @@ func (a *API) routes(gateway http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/v1/", negotiateProblems(rest))
 	mux.Handle("GET /rundeck/nodes", a.config.Door.Handler(http.HandlerFunc(a.nodes)))
+	for pattern, handler := range a.config.Routes {
+		mux.Handle(pattern, a.config.Door.Handler(handler))
+	}
+	mux.HandleFunc("GET /livez", live)
+	mux.HandleFunc("GET /readyz", a.ready)
 	mux.Handle("/boot/", a.config.Boot)
 	mux.HandleFunc("GET /healthz", a.health)
 	mux.HandleFunc("GET /openapi.json", openAPI)
 	apidocs.Register(mux)
 	mux.Handle("/", a.config.Console)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if a.config.RequestContext != nil {
+			r = r.WithContext(a.config.RequestContext(r))
+		}
 		if auth.IsGRPC(r) {
 			rpc.ServeHTTP(w, r)
 			return
@@ -93,7 +103,7 @@ func (a *API) Run(ctx context.Context, listener net.Listener, config *tls.Config
 		ErrorLog: slog.NewLogLogger(a.config.Logger.Handler(), slog.LevelDebug),
 	}
 	served := make(chan error, 1)
-	go func() { served <- server.ServeTLS(listener, "", "") }()
+	go func() { served <- server.ServeTLS(netutil.LimitListener(listener, MaxConnections), "", "") }()
 	select {
 	case err := <-served:
 		return errs.New(errs.Internal, "cannot serve the API: %w", err)

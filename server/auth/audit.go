@@ -23,7 +23,7 @@ const maxTarget = 80 << 10
 // targetFields are the request fields that the audit trail shows. A field that is not listed is never recorded, so a new one
 // cannot leak a secret.
 var targetFields = []protoreflect.Name{
-	"kind", "name", "pool", "selector", "user", "role", "serial", "origin", "size", "to", "purpose", "action", "approve",
+	"kind", "zone", "name", "pool", "selector", "user", "role", "serial", "origin", "size", "to", "purpose", "action", "approve",
 	"level", "abandon", "at_once", "cancel", "dry_run",
 }
 
@@ -105,6 +105,8 @@ func targetOf(req any) (target []string) {
 		for _, pool := range r.GetPools() {
 			target = append(target, "pool/"+pool)
 		}
+	case *provisionrv1.PutRecordRequest:
+		target = append(target, "name="+r.GetRecord().GetName())
 	case *provisionrv1.ExecRequest:
 		target = append(target, fmt.Sprintf("command=%q", r.GetCommand()))
 	case interface{ GetMember() *provisionrv1.Member }:

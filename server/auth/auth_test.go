@@ -47,7 +47,7 @@ const (
 	admin    = provisionrv1.Role_ROLE_ADMIN
 )
 
-func newDoor(t *testing.T) (*Door, *records, *bytes.Buffer) {
+func newDoor(t testing.TB) (*Door, *records, *bytes.Buffer) {
 	t.Helper()
 	r := &records{users: map[string]*provisionrv1.User{}, tokens: map[string]*provisionrv1.Token{}}
 	var log bytes.Buffer

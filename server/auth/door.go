@@ -41,6 +41,8 @@ type Config struct {
 	Audit func(*provisionrv1.AuditRecord)
 	// Logger gets a line for the same calls, without their targets. Required.
 	Logger *slog.Logger
+	// Rejected is told of each request that [Door.Handler] turns away. Default: nothing is.
+	Rejected func(errs.Kind)
 	// RateLimit is the number of requests per second that one credential may make. Default: [DefaultRateLimit].
 	RateLimit int
 	// Now is the clock. Default: time.Now.
@@ -67,6 +69,9 @@ func New(c Config) (*Door, error) {
 	}
 	if c.Audit == nil {
 		c.Audit = func(*provisionrv1.AuditRecord) {}
+	}
+	if c.Rejected == nil {
+		c.Rejected = func(errs.Kind) {}
 	}
 	if c.Current == nil {
 		c.Current = func() bool { return true }

@@ -46,6 +46,7 @@ func (d *Door) Handler(next http.Handler) http.Handler {
 
 // refuse answers a request that did not pass. Those over a rate limit are not logged, which bounds the cost of a flood.
 func (d *Door) refuse(w http.ResponseWriter, r *http.Request, err error) {
+	d.config.Rejected(errs.KindOf(err))
 	if errs.Is(err, errs.Exhausted) {
 		w.Header().Set("Retry-After", "1")
 	} else {

@@ -155,7 +155,9 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	data, err := userData(m.GetStatus().GetLaunch(), c.Tokens, c.capabilities.UserDataLimit)
 	if err == nil {
 		c.Hook("launch.before")
+		end := c.TraceLaunch(ctx, m)
 		instance, err = p.Launch(ctx, provider.LaunchRequest{Request: clone(m.GetStatus().GetLaunch()), UserData: data})
+		end(err)
 		c.Hook("launch.called")
 	}
 	if err != nil {

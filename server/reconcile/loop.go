@@ -77,6 +77,8 @@ type Config struct {
 	Concurrency int
 	// OrphanGrace is how long an instance that no record explains lives. Default: DefaultOrphanGrace.
 	OrphanGrace time.Duration
+	// TraceLaunch is called before a provider launches a machine, and its result afterwards. Default: nothing is traced.
+	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)
 	// Hook, where set, is called at every point between two steps that a crash could separate: OP.before, OP.called and
 	// OP.committed. For tests.
 	Hook func(point string)
@@ -99,6 +101,9 @@ func New(c Config) (*Loop, error) {
 	c.ListTimeout = cmp.Or(c.ListTimeout, 30*time.Second)
 	c.Concurrency = cmp.Or(c.Concurrency, 16)
 	c.OrphanGrace = cmp.Or(c.OrphanGrace, DefaultOrphanGrace)
+	if c.TraceLaunch == nil {
+		c.TraceLaunch = func(context.Context, *provisionrv1.Machine) func(error) { return func(error) {} }
+	}
 	if c.Hook == nil {
 		c.Hook = func(string) {}
 	}

@@ -11,6 +11,8 @@ const BaseLevel = 4
 const (
 	// LevelProven records the generation proven on each machine, and rolls changes out in turns.
 	LevelProven = 5
+	// LevelTraces stores the trace context of a request with its caller.
+	LevelTraces = 5
 	// LevelDisks makes kept disks belong to the slot instead of the machine.
 	LevelDisks = 5
 	// LevelWholeRequest validates the objects of a request against their combined result instead of one by one, and lets a pool

@@ -40,7 +40,7 @@ type serverFlags struct {
 	removeDeadAfter                               time.Duration
 	backup                                        backup.Config
 	access                                        accessFlags
-	logLevel                                      string
+	logLevel, otlpEndpoint                        string
 }
 
 // NewServer returns the command `server`.
@@ -127,6 +127,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.IntVar(&f.backup.Keep, "backup-keep", 168, "number of this server's backups to keep")
 	flags.IntVar(&f.auditDays, "audit-days", server.DefaultAuditDays, "number of days to keep the audit trail")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	flags.StringVar(&f.otlpEndpoint, "otlp-endpoint", "", "send OpenTelemetry traces to this OTLP/HTTP URL; give it to all members")
 	f.access.register(flags)
 	return cmd
 }
@@ -154,7 +155,7 @@ func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
 		Ports: f.ports, Bootstrap: f.bootstrap, JoinToken: f.joinToken, JoinAddress: f.joinAddress,
 		DNSRateLimit: f.dnsRate, NetworkHosts: f.networkHosts, AgentDir: f.agentDir, Version: version.Version, CacheDir: f.cache, Simulate: simulate,
 		Notify: f.notify, NonVoting: f.nonVoting, HoldFeatureLevel: f.holdFeatureLevel, RemoveDeadAfter: f.removeDeadAfter, AuditDays: f.auditDays,
-		Logger: slog.New(slog.NewTextHandler(s.Err, &slog.HandlerOptions{Level: level})), LogLevel: level,
+		Logger: slog.New(slog.NewTextHandler(s.Err, &slog.HandlerOptions{Level: level})), LogLevel: level, OTLPEndpoint: f.otlpEndpoint,
 		Progress: func(line string) { fmt.Fprintln(s.Out, line) },
 	}
 	if err := level.UnmarshalText([]byte(cmp.Or(f.logLevel, "info"))); err != nil {

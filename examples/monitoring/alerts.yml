@@ -1,0 +1,99 @@
+# Alert rules for one cluster. Every server reports all pools, so the rules for pools aggregate with max.
+groups:
+  - name: provisionr-servers
+    rules:
+      - alert: ProvisionrNotScraped
+        expr: absent(up{job="provisionr-servers"} == 1)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No Provisionr server can be scraped.
+          description: Check the servers, and with `provisionr token list` that the token has not expired.
+      - alert: ProvisionrServerDown
+        expr: up{job="provisionr-servers"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Server {{ $labels.instance }} does not answer.
+          description: Run `provisionr cluster members`.
+      - alert: ProvisionrNoLeader
+        expr: provisionr_server_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Server {{ $labels.instance }} has no leader.
+          description: Run `provisionr cluster members`. Nothing can be changed without a majority of the servers.
+      - alert: ProvisionrServerCannotWrite
+        expr: provisionr_server_write_failing == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Server {{ $labels.instance }} cannot write its {{ $labels.part }}.
+          description: Run `provisionr cluster members` to see the cause.
+      - alert: ProvisionrCertificateExpiring
+        expr: provisionr_server_certificate_expiry_timestamp_seconds - time() < 10 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Server {{ $labels.instance }} has not renewed its certificate.
+          description: The server's log has the cause.
+      - alert: ProvisionrRequestsRejected
+        expr: sum by (outcome) (rate(provisionr_api_rejected_total[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: API requests are being rejected as {{ $labels.outcome }}.
+          description: Run `provisionr audit trail -o wide` to find the client. Exhausted means that it exceeds a rate limit.
+  - name: provisionr-pools
+    rules:
+      - alert: ProvisionrPoolBelowMinimum
+        expr: max by (pool) (provisionr_pool_machines{phase="ready"}) < max by (pool) (provisionr_pool_min_size)
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: Pool {{ $labels.pool }} has too few ready machines.
+          description: Run `provisionr describe pool {{ $labels.pool }}`.
+      - alert: ProvisionrRolloutHalted
+        expr: max by (pool) (provisionr_rollout_state{state="halted"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The rollout of pool {{ $labels.pool }} is halted.
+          description: Run `provisionr rollout status {{ $labels.pool }}`.
+      - alert: ProvisionrClockWrong
+        expr: max by (pool, machine) (provisionr_proof_failed{assumption="clock"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The clock of {{ $labels.machine }} differs from its time servers.
+          description: Run `provisionr verify {{ $labels.pool }}`.
+      - alert: ProvisionrProofFailed
+        expr: max by (pool, machine, assumption) (provisionr_proof_failed{assumption!="clock"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The assumption {{ $labels.assumption }} does not hold on {{ $labels.machine }}.
+          description: Run `provisionr verify {{ $labels.pool }}`.
+  - name: provisionr-machines
+    rules:
+      - alert: ProvisionrAgentDown
+        expr: provisionr_machine_agent_up == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The agent of {{ $labels.instance }} does not answer.
+          description: Run `provisionr describe machine {{ $labels.instance }}`.
+      - alert: ProvisionrClockSkew
+        expr: abs(provisionr_machine_clock_offset_seconds) - provisionr_machine_round_trip_seconds / 2 > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from the server's by more than a second.
+          description: If all machines alert, check the server's clock. Otherwise check the pool's time servers.
+      - alert: ProvisionrDiskAlmostFull
+        expr: provisionr_machine_filesystem_available_bytes / provisionr_machine_filesystem_size_bytes < 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Less than 5% of {{ $labels.mountpoint }} is free on {{ $labels.instance }}.
+          description: Run `provisionr exec {{ $labels.instance }} -- df -h`.

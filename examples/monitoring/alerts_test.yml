@@ -1,0 +1,42 @@
+# Run with: promtool test rules alerts_test.yml
+# For half an hour there are only harmless disturbances. Then everything breaks, and each alert must fire exactly once.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="provisionr-servers", instance="s1"}', values: 1x29 0x30}
+      - {series: 'provisionr_server_has_leader{instance="s1"}', values: 1x29 0x30}
+      - {series: 'provisionr_server_write_failing{part="log"}', values: 0x29 1x30}
+      - {series: 'provisionr_server_certificate_expiry_timestamp_seconds', values: 2000000x29 9000x30}
+      - {series: 'provisionr_api_rejected_total{outcome="denied"}', values: 0+1x29 100+600x30}
+      - {series: 'provisionr_pool_min_size{pool="web"}', values: 3x60}
+      - {series: 'provisionr_pool_machines{pool="web", phase="ready"}', values: 2x9 3x19 2x30}
+      - {series: 'provisionr_rollout_state{pool="web", state="halted"}', values: _x30 1x30}
+      - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="clock"}', values: _x30 1x30}
+      - {series: 'provisionr_proof_failed{instance="s2", pool="web", machine="web-1", assumption="clock"}', values: _x30 1x30}
+      - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="files"}', values: _x30 1x30}
+      - {series: 'provisionr_machine_agent_up', values: 0x4 1x24 0x30}
+      - {series: 'provisionr_machine_clock_offset_seconds', values: -2x60}
+      - {series: 'provisionr_machine_round_trip_seconds', values: 4x29 0x30}
+      - {series: 'provisionr_machine_filesystem_size_bytes', values: 100x60}
+      - {series: 'provisionr_machine_filesystem_available_bytes', values: 50x29 1x30}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="ProvisionrNotScraped"}', value: 1}
+          - {labels: '{alertname="ProvisionrServerDown"}', value: 1}
+          - {labels: '{alertname="ProvisionrNoLeader"}', value: 1}
+          - {labels: '{alertname="ProvisionrServerCannotWrite"}', value: 1}
+          - {labels: '{alertname="ProvisionrCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="ProvisionrRequestsRejected"}', value: 1}
+          - {labels: '{alertname="ProvisionrPoolBelowMinimum"}', value: 1}
+          - {labels: '{alertname="ProvisionrRolloutHalted"}', value: 1}
+          - {labels: '{alertname="ProvisionrClockWrong"}', value: 1}
+          - {labels: '{alertname="ProvisionrProofFailed"}', value: 1}
+          - {labels: '{alertname="ProvisionrAgentDown"}', value: 1}
+          - {labels: '{alertname="ProvisionrClockSkew"}', value: 1}
+          - {labels: '{alertname="ProvisionrDiskAlmostFull"}', value: 1}

@@ -1,0 +1,29 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+// readyTimeout is how long a ready server may take to catch up with the leader.
+const readyTimeout = 2 * time.Second
+
+// live ignores the cluster, because restarting a server does not bring back a quorum.
+func live(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
+
+// ready answers 200 if the server is healthy and has applied everything that the leader has committed.
+func (a *API) ready(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
+	defer cancel()
+	if a.config.Raft.Leader() != "" && a.config.Fault() == nil && a.config.Syncer.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER) != nil {
+		auth.WriteError(w, errs.New(errs.Unavailable, "this server has not caught up with the leader").WithHint("`provisionr cluster members` shows each server's progress"))
+		return
+	}
+	a.health(w, r)
+}

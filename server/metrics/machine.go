@@ -1,0 +1,81 @@
+package metrics
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// measureTimeout is half of Prometheus's default scrape timeout.
+	measureTimeout = 5 * time.Second
+	// maxFilesystems and maxPath bound what an agent can add to a scrape.
+	maxFilesystems, maxPath = 32, 255
+)
+
+func (m *Metrics) serveMachine(w http.ResponseWriter, r *http.Request) {
+	snapshot := m.config.State()
+	machine := snapshot.MachineNamed(r.PathValue("name"))
+	if !allowed(w, r, machine.GetSpec().GetPool()) {
+		return
+	}
+	if machine == nil {
+		auth.WriteError(w, errs.New(errs.NotFound, "cannot find machine %q", r.PathValue("name")).WithHint("/prometheus/machines lists them"))
+		return
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collector(func(out samples) {
+		collectRecord(out, snapshot, machine)
+		m.collectMeasurement(r.Context(), out, machine.GetMetadata().GetName())
+	}))
+	// A duplicate in an agent's answer must not hide the other samples.
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
+}
+
+func collectRecord(out samples, snapshot *state.Snapshot, machine *provisionrv1.Machine) {
+	id, s := machine.GetMetadata().GetName(), machine.GetStatus()
+	out.add("machine_info", "The machine's ID and software.", 1,
+		"id", id, "agent_version", s.GetAgent().GetVersion(), "os", s.GetFacts().GetOsRelease(), "kernel", s.GetFacts().GetKernel())
+	out.add("machine_phase", "The machine's phase.", 1, "phase", phaseName(s.GetPhase()))
+	out.add("machine_proven_generation", "The latest pool generation proven on the machine.", float64(s.GetProvenGeneration()))
+	out.add("machine_reboot_required", "Whether the machine needs a reboot.", oneIf(s.GetFacts().GetRebootRequired() != ""))
+	out.add("machine_cpus", "CPUs visible to the machine.", float64(s.GetFacts().GetCpus()))
+	for assumption, failed := range failedProofs(snapshot, id) {
+		out.add("machine_proof_failed", "Whether an assumption was found false.", oneIf(failed), "assumption", assumption)
+	}
+}
+
+func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID string) {
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	sent := time.Now()
+	answer, err := m.config.Ask(ctx, machineID, &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{}}})
+	roundTrip := time.Since(sent)
+	// An agent of an older release answers that it cannot measure.
+	out.add("machine_agent_up", "Whether the agent answered this scrape.", oneIf(err == nil || errs.Is(err, errs.Conflict)))
+	got := answer.GetMeasurement()
+	if got == nil {
+		return
+	}
+	out.add("machine_round_trip_seconds", "How long the agent took to answer.", roundTrip.Seconds())
+	out.add("machine_clock_offset_seconds", "The machine's clock minus the server's, accurate to half the round trip.",
+		got.GetTime().AsTime().Sub(sent.Add(roundTrip/2)).Seconds())
+	out.add("machine_load1", "The load average over one minute.", got.GetLoad())
+	out.add("machine_memory_bytes", "Total memory.", float64(got.GetMemoryBytes()))
+	out.add("machine_memory_available_bytes", "Memory available without swapping.", float64(got.GetMemoryAvailableBytes()))
+	for _, fs := range got.Filesystems[:min(len(got.Filesystems), maxFilesystems)] {
+		path := text.Head(fs.GetPath(), maxPath)
+		out.add("machine_filesystem_size_bytes", "The size of a file system.", float64(fs.GetSizeBytes()), "mountpoint", path)
+		out.add("machine_filesystem_available_bytes", "Space available to unprivileged users.", float64(fs.GetAvailableBytes()), "mountpoint", path)
+	}
+}

@@ -1,0 +1,57 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/provisionr/provisionr/dnsserver"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api"
+	"github.com/provisionr/provisionr/server/metrics"
+	"github.com/provisionr/provisionr/server/tracing"
+)
+
+// startTracing creates the tracer if a collector is configured.
+func (s *Server) startTracing() (err error) {
+	if c := s.config; c.OTLPEndpoint != "" {
+		s.tracer, err = tracing.New(tracing.Config{
+			Endpoint: c.OTLPEndpoint, Server: c.Name, Version: c.Version, Store: s.store, Logger: c.Logger.With("part", "tracing"),
+		})
+	}
+	return err
+}
+
+func (s *Server) traceLaunch(ctx context.Context, m *provisionrv1.Machine) func(error) {
+	if s.tracer == nil {
+		return func(error) {}
+	}
+	return s.tracer.Launch(ctx, m)
+}
+
+func (s *Server) newMetrics() *metrics.Metrics {
+	return metrics.New(metrics.Config{
+		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.stats, Ask: s.fleet.Ask,
+	})
+}
+
+// newObservedAPI returns an API that serves and feeds the metrics, and creates traces if they are configured.
+func (s *Server) newObservedAPI(m *metrics.Metrics, c api.Config) (*api.API, error) {
+	c.Routes = m.Routes()
+	c.Observe = func(ctx context.Context, method string) (context.Context, func(error)) {
+		start := time.Now()
+		return ctx, func(err error) { m.CountCall(method, time.Since(start), err) }
+	}
+	if s.tracer != nil {
+		s.tracer.Instrument(&c)
+	}
+	return api.New(c)
+}
+
+func (r *resolution) stats() (all []dnsserver.Stats) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, l := range r.listeners {
+		all = append(all, l.Stats())
+	}
+	return all
+}
