@@ -39,7 +39,7 @@ func TestManual(t *testing.T) {
 	}
 	defer secondary.Close()
 	loopback := strings.NewReplacer("192.0.2.53", strconv.Quote(secondary.LocalAddr().String()))
-	for _, page := range []string{"providers.md", "templates.md", "dns.md", "changes.md", "fleets.md"} {
+	for _, page := range []string{"providers.md", "templates.md", "dns.md", "changes.md", "access.md", "fleets.md"} {
 		t.Run(page, func(t *testing.T) { d.followPage(t, page, loopback) })
 	}
 }
