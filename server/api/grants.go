@@ -58,16 +58,11 @@ func beyondPool(before, after *provisionrv1.Pool) string {
 			return "changing spec." + f.JSONName()
 		}
 	}
-	known := secretsInFiles(before)
-	for _, secret := range secretsInFiles(after) {
+	known := state.SecretsOf(before)
+	for _, secret := range state.SecretsOf(after) {
 		if !slices.Contains(known, secret) {
 			return "using the secret " + secret
 		}
 	}
 	return ""
-}
-
-// secretsInFiles returns the secrets that a pool's machines receive, which excludes any that only the servers use.
-func secretsInFiles(p *provisionrv1.Pool) []string {
-	return state.SecretsOf(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: p.GetSpec().GetFiles()}})
 }
