@@ -179,10 +179,15 @@ func (f *Fleet) holder(machineID string) (string, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// The last answer of a member that is down still lists the agents that have left it since.
+	newest := ""
 	for name, s := range f.members {
-		if name != f.config.Self && slices.Contains(s.machines, machineID) {
-			return name, nil
+		if name != f.config.Self && s.at.After(f.members[newest].at) && slices.Contains(s.machines, machineID) {
+			newest = name
 		}
+	}
+	if newest != "" {
+		return newest, nil
 	}
 	return "", errs.New(errs.Unavailable, "the agent of machine %s is not connected", machineID).
 		WithHint("`provisionr describe machine %s` shows why; also check its console", machineID)

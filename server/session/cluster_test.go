@@ -74,10 +74,12 @@ func (l *log) Do(_ context.Context, who *provisionrv1.Caller, id string, c *raft
 	return results[0].Version, nil
 }
 
-func (l *log) Sync(context.Context, provisionrv1.Consistency) error {
+func (l *log) Sync(_ context.Context, c provisionrv1.Consistency) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.syncs++
+	if c == provisionrv1.Consistency_CONSISTENCY_LEADER {
+		l.syncs++
+	}
 	return nil
 }
 

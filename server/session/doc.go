@@ -9,6 +9,7 @@
 // Invariants:
 //
 //   - A machine has at most one session per member; a new one ends the old one. Two live machines with one identity are quarantined.
+//   - A machine's desired state never goes back when it changes servers.
 //   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed.
 //   - An agent that stops reading is disconnected. When it reconnects it starts from the newest state.
 //   - Tokens and secrets never appear in errors, events or logs. A machine gets only the secrets that its desired state refers to.

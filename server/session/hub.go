@@ -116,6 +116,8 @@ type Hub struct {
 	revision  uint64
 	changed   chan struct{}
 
+	// opened is signalled when a session begins.
+	opened chan struct{}
 	// fresh wakes Run to send new sessions their first desired state.
 	fresh    chan struct{}
 	compiler desired.Compiler
@@ -148,7 +150,7 @@ func New(cfg Config) (*Hub, error) {
 		// A member that restarted must not repeat revisions that others remember.
 		revision: uint64(time.Now().UnixNano()),
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
-		fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
+		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
 		confirms: newPlaces(maxConfirms), fetches: newPlaces(maxFetches),
 		callLimit: newPace(callEvery, callBurst), reportLimit: newPace(reportEvery, reportBurst),
 		eventLimit: newPace(eventEvery, eventBurst), factsLimit: newPace(factsEvery, factsBurst),
@@ -169,6 +171,7 @@ func (h *Hub) Register(s *grpc.Server) { agentv1.RegisterAgentServiceServer(s, h
 func (h *Hub) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	group.Go(func() { h.commitReports(ctx) })
+	group.Go(func() { h.keepCurrent(ctx) })
 	h.push(ctx)
 	group.Wait()
 	h.mu.Lock()

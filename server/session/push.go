@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -45,9 +46,11 @@ func (h *Hub) watch() <-chan struct{} {
 
 // pass offers the desired state to all sessions, or only to those that have not received one yet.
 func (h *Hub) pass(all bool) {
+	// The snapshot must be taken after the sessions were found current.
+	sessions := slices.DeleteFunc(h.all(), func(s *session) bool { return !s.current.Load() })
 	snapshot := h.cfg.State.Read()
 	trusts := map[string]*agentv1.Trust{}
-	for _, s := range h.all() {
+	for _, s := range sessions {
 		if !all && s.out.started() {
 			continue
 		}

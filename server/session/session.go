@@ -32,6 +32,8 @@ type session struct {
 	program string
 	// takesTurns is set if the agent supports Desired.wait.
 	takesTurns bool
+	// current is set once this server has everything that was committed before the session began.
+	current atomic.Bool
 	// last is when the agent was heard last, in nanoseconds since 1970.
 	last atomic.Int64
 	end  context.CancelCauseFunc
@@ -159,10 +161,7 @@ func (h *Hub) serve(ctx context.Context, s *session, stream agentv1.AgentService
 	failed := make(chan error, 2)
 	go func() { failed <- s.send(stream, h.cfg.SendTimeout) }()
 	go func() { failed <- h.receive(ctx, s, stream) }()
-	select {
-	case h.fresh <- struct{}{}:
-	default:
-	}
+	wake(h.opened)
 	// Returning ends the stream, and with it both goroutines.
 	defer s.out.fail(errs.New(errs.Unavailable, "the session has ended"))
 	select {

@@ -1,0 +1,76 @@
+package session
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// follower is a log whose server may be unable to reach the leader.
+type follower struct {
+	*log
+	connected atomic.Bool
+}
+
+func (f *follower) Sync(context.Context, provisionrv1.Consistency) error {
+	if !f.connected.Load() {
+		return errs.New(errs.Unavailable, "no leader")
+	}
+	return nil
+}
+
+// sessionAtFollower runs a hub with one session. The context ends with the session.
+func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
+	f := &follower{log: newLog(t)}
+	h, err := New(Config{
+		Member: "s1", Cluster: clusterID, State: f.store, Consensus: f, Tokens: authority{}, Authority: noRoots{}, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, end := context.WithCancelCause(t.Context())
+	s := &session{machine: f.launch(t, "zk", 1), out: newOutbox(), end: end}
+	h.enter(s, time.Now())
+	go h.Run(t.Context())
+	synctest.Wait()
+	return f, s, ctx
+}
+
+type noRoots struct{ Authority }
+
+func (noRoots) RootsPEM() []byte { return nil }
+
+func TestLaggingServerSendsNoDesiredState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, s, _ := sessionAtFollower(t)
+		f.launch(t, "zk", 2) // Replaying the log is not catching up.
+		if time.Sleep(2 * syncInterval); s.out.started() {
+			t.Error("the machine got a state that may be older than its own")
+		}
+		f.connected.Store(true)
+		if time.Sleep(2 * syncInterval); !s.out.started() {
+			t.Error("the machine got no state after the server had caught up")
+		}
+	})
+}
+
+func TestCutOffServerReleasesItsAgents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _, session := sessionAtFollower(t)
+		f.connected.Store(true)
+		time.Sleep(time.Minute)
+		f.connected.Store(false)
+		if time.Sleep(cutOffAfter / 2); session.Err() != nil {
+			t.Errorf("an election ends the session: %v", context.Cause(session))
+		}
+		if time.Sleep(cutOffAfter); !errs.Is(context.Cause(session), errs.Unavailable) {
+			t.Errorf("the session's end is %v, want unavailable", context.Cause(session))
+		}
+	})
+}
