@@ -46,12 +46,16 @@ type Config struct {
 	ElectionTimeout time.Duration
 	// LeaseTimeout is how long a leader that hears of no majority goes on. At most HeartbeatTimeout. Default: 500ms.
 	LeaseTimeout time.Duration
+	// CommitInterval is how often an idle leader tells its followers what is committed. Default: 10ms.
+	CommitInterval time.Duration
 	// SnapshotThreshold is after how many log entries a snapshot is taken; as many are kept behind it. Default: 8192.
 	SnapshotThreshold uint64
 	// SnapshotInterval is how often the threshold is checked. Default: 60s.
 	SnapshotInterval time.Duration
 	// MinFree is how many bytes of the disk are kept free: below it writes are refused. Default: 16 MiB.
 	MinFree int64
+	// DiskFault lets tests delay or fail each append to the log. Default: none.
+	DiskFault func() error
 }
 
 func (c *Config) check() error {
@@ -72,6 +76,7 @@ func (c *Config) check() error {
 	setDefault(&c.HeartbeatTimeout, 500*time.Millisecond)
 	setDefault(&c.ElectionTimeout, 500*time.Millisecond)
 	setDefault(&c.LeaseTimeout, 500*time.Millisecond)
+	setDefault(&c.CommitInterval, commitTimeout)
 	setDefault(&c.SnapshotThreshold, 8192)
 	setDefault(&c.SnapshotInterval, time.Minute)
 	setDefault(&c.MinFree, minFree)

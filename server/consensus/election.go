@@ -10,18 +10,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const (
-	// silenceCheck is how often a follower checks when it last heard from the leader.
-	silenceCheck = 50 * time.Millisecond
-	// probeStagger is the silence after which the first follower probes the leader. Each further follower waits that much
-	// longer, so that they do not split the vote.
-	probeStagger = 150 * time.Millisecond
-)
+// probeStagger is the silence after which the first follower probes the leader. Each further follower waits that much longer, so
+// that they do not split the vote.
+func (n *Node) probeStagger() time.Duration {
+	return max(150*time.Millisecond, 2*n.config.CommitInterval)
+}
 
 // detectLeaderCrash starts an election as soon as a silent leader's host refuses connections, which means that the process is
 // gone. A leader that is merely slow or cut off gets Raft's full timeouts. It runs until the node closes.
 func (n *Node) detectLeaderCrash() {
-	r, tick := n.raft.Load(), time.NewTicker(silenceCheck)
+	r, tick := n.raft.Load(), time.NewTicker(n.probeStagger()/3)
 	defer tick.Stop()
 	// The leader is remembered because Raft forgets it when another follower campaigns, even in vain.
 	var leader raft.Server
@@ -53,7 +51,7 @@ func (n *Node) detectLeaderCrash() {
 func (n *Node) probeIsDue(leader raft.ServerID, silence time.Duration) bool {
 	followers := slices.DeleteFunc(n.voters(), func(s raft.Server) bool { return s.ID == leader })
 	rank := slices.IndexFunc(followers, func(s raft.Server) bool { return string(s.ID) == n.config.Name })
-	return rank >= 0 && silence >= time.Duration(rank+1)*probeStagger
+	return rank >= 0 && silence >= time.Duration(rank+1)*n.probeStagger()
 }
 
 func (n *Node) probe(s raft.Server) error {

@@ -28,7 +28,7 @@ func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft
 		// one failure, which is reported when a heartbeat gets through again.
 		ctx, cancel := context.WithTimeout(context.Background(), maxHold)
 		defer cancel()
-		poll(ctx, 2*commitTimeout, func() bool { return r.progressOf(id).any > number || !r.leads(req.Term) })
+		poll(ctx, 2*commitTimeout, func() bool { return r.progressOf(id).any > number || !r.leads(id, req.Term) })
 	case err == nil && resp.Success:
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -2,7 +2,9 @@ package consensus
 
 import (
 	"log/slog"
+	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
@@ -39,6 +41,25 @@ func TestGuardRefusesOnAFullDisk(t *testing.T) {
 	if last, err := s.logs.LastIndex(); err != nil || last != 2 {
 		t.Errorf("last index %d, %v", last, err)
 	}
+}
+
+func TestAppendAfterTruncationOutlastsADiskFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := openStorage(t.TempDir(), 1<<20, newLogger(slog.New(slog.DiscardHandler), "test"))
+		must(t, err)
+		defer s.Close()
+		must(t, s.logs.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}))
+		outcomes := []error{syscall.ENOSPC, syscall.EIO, nil, syscall.EIO}
+		s.logs.fault = func() (err error) {
+			err, outcomes = outcomes[0], outcomes[1:]
+			return err
+		}
+		must(t, s.logs.DeleteRange(2, 2))
+		must(t, s.logs.StoreLog(&raft.Log{Index: 2, Term: 2}))
+		if s.logs.StoreLog(&raft.Log{Index: 3, Term: 2}) == nil {
+			t.Error("an ordinary append hid the failure")
+		}
+	})
 }
 
 func TestChecksum(t *testing.T) {

@@ -80,7 +80,7 @@ func (n *Node) TransferLocal(ctx context.Context, to string) error {
 	defer cancel()
 	next, found := n.transport.firstToReplicate(search, candidates)
 	if !found {
-		return errs.New(errs.Unavailable, "cannot hand over: no %s is reachable and up to date", who).
+		return errs.New(errs.Conflict, "cannot hand over: no %s is reachable and up to date", who).
 			WithHint("%s still leads; `provisionr cluster members` shows the state of the others", n.config.Name)
 	}
 	return n.awaitChange(ctx, "hand over to "+string(next.ID), r.LeadershipTransferToServer(next.ID, next.Address))

@@ -106,9 +106,9 @@ func (n *Node) IsLeader() bool {
 	return term != nil
 }
 
-func (n *Node) leadsIn(term uint64) bool {
+func (n *Node) leads(follower raft.ServerID, term uint64) bool {
 	r := n.raft.Load()
-	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && n.suffrage(string(follower)) >= 0
 }
 
 // VerifyLeader confirms with a majority that this member leads.

@@ -55,7 +55,7 @@ func Open(c Config) (*Node, error) {
 		n.cancel()
 		return nil, err
 	}
-	n.storage = storage
+	n.storage, storage.logs.fault, storage.logs.closing = storage, c.DiskFault, n.ctx.Done()
 	if err := n.start(); err != nil {
 		n.cancel()
 		return nil, errors.Join(err, storage.Close())
@@ -71,12 +71,12 @@ func (n *Node) start() error {
 		// follower and Shutdown then hang for ever.
 		MaxRPCsInFlight: 1,
 	})
-	n.transport = newRelay(network, n.leadsIn)
+	n.transport = newRelay(network, n.leads)
 	notify := make(chan bool)
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.Name)
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout
-	conf.CommitTimeout = min(commitTimeout, c.HeartbeatTimeout/4)
+	conf.CommitTimeout = min(c.CommitInterval, c.HeartbeatTimeout/4)
 	conf.SnapshotThreshold, conf.TrailingLogs, conf.SnapshotInterval = c.SnapshotThreshold, c.SnapshotThreshold, c.SnapshotInterval
 	conf.BatchApplyCh = true
 	conf.NotifyCh = notify

@@ -19,8 +19,8 @@ type relay struct {
 	*raft.NetworkTransport
 	inbox   chan raft.RPC
 	commits chan *memberv1.LogPosition
-	// leads reports whether this member is the leader of a term.
-	leads func(term uint64) bool
+	// leads reports whether this member is the leader of a follower in a term.
+	leads func(follower raft.ServerID, term uint64) bool
 
 	// sent numbers the outgoing AppendEntries requests.
 	sent     atomic.Uint64
@@ -28,7 +28,7 @@ type relay struct {
 	accepted map[raft.ServerID]progress
 }
 
-func newRelay(network *raft.NetworkTransport, leads func(term uint64) bool) *relay {
+func newRelay(network *raft.NetworkTransport, leads func(follower raft.ServerID, term uint64) bool) *relay {
 	return &relay{
 		NetworkTransport: network, inbox: make(chan raft.RPC), commits: make(chan *memberv1.LogPosition, maxCommitNotices),
 		accepted: map[raft.ServerID]progress{}, leads: leads,

@@ -193,18 +193,51 @@ type guardedLog struct {
 	*logStore
 	dir     string
 	minFree uint64
+	// fault is Config.DiskFault.
+	fault func() error
+	// truncated is set from the deletion of the log's tail until the next append.
+	truncated atomic.Bool
+	// closing is closed when the node closes.
+	closing <-chan struct{}
 	// failed is why the last write failed; nil after one that succeeded.
 	failed atomic.Pointer[errs.Error]
 }
 
 func (l *guardedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
+func (l *guardedLog) DeleteRange(first, last uint64) error {
+	end, err := l.LastIndex()
+	if err == nil {
+		err = l.logStore.DeleteRange(first, last)
+	}
+	if err == nil && last >= end {
+		l.truncated.Store(true)
+	}
+	return err
+}
+
+// StoreLogs keeps trying if the entries replace a deleted tail. After a failure there, raft v1.7.3 believes that it still has that
+// tail, and rejects the leader's entries until it is restarted.
 func (l *guardedLog) StoreLogs(entries []*raft.Log) error {
+	for insist := l.truncated.Swap(false); ; {
+		err := l.tryToStore(entries)
+		if err == nil || !insist {
+			return err
+		}
+		select {
+		case <-l.closing:
+			return err
+		case <-time.After(maxRetryDelay):
+		}
+	}
+}
+
+func (l *guardedLog) tryToStore(entries []*raft.Log) error {
 	if full := l.full(); full != nil {
 		l.failed.Store(full)
 		return full
 	}
-	if err := l.logStore.StoreLogs(entries); err != nil {
+	if err := l.append(entries); err != nil {
 		failed := diskError("write the Raft log", err)
 		l.failed.Store(failed)
 		return failed
@@ -213,6 +246,15 @@ func (l *guardedLog) StoreLogs(entries []*raft.Log) error {
 		l.failed.Store(nil)
 	}
 	return nil
+}
+
+func (l *guardedLog) append(entries []*raft.Log) error {
+	if l.fault != nil {
+		if err := l.fault(); err != nil {
+			return err
+		}
+	}
+	return l.logStore.StoreLogs(entries)
 }
 
 // full returns why entries are refused now, or nil.
