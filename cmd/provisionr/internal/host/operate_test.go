@@ -12,14 +12,15 @@ import (
 	"filippo.io/age"
 )
 
-// shows repeats a command until its output matches a pattern.
+// shows repeats a command until its output or error message matches a pattern.
 func (s *site) shows(command, pattern string) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
 	defer cancel()
 	var out string
 	if await(ctx, nil, func() bool {
-		out = s.run("", strings.Fields(command)...)
+		output, _ := s.command(strings.Fields(command)...).CombinedOutput()
+		out = string(output)
 		return regexp.MustCompile(pattern).MatchString(out)
 	}) != nil {
 		s.Fatalf("provisionr %s does not show %s:\n%s", command, pattern, out)
@@ -80,4 +81,32 @@ func TestRespondToTheft(t *testing.T) {
 		s.run("", strings.Fields(command)...)
 	}
 	s.shows("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
+}
+
+const poolOnS1 = `
+{apiVersion: provisionr/v1, kind: Provider, metadata: {name: lab}, spec: {sim: {owner: s1, latency: 1ms, boot: 1h}}}
+---
+{apiVersion: provisionr/v1, kind: Network, metadata: {name: lab}, spec: {provider: lab, cidr: 127.93.9.0/24, managed: true}}
+---
+{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web}, spec: {size: 1, provider: lab, network: lab, os: {distribution: debian, release: "12"}}}
+`
+
+// TestHostNeverReturnsFromMaintenance runs the commands of docs/operations.md that move the leadership and give up a provider.
+func TestHostNeverReturnsFromMaintenance(t *testing.T) {
+	s := newSite(t)
+	for _, name := range []string{"s1", "s2", "s3"} {
+		s.add(name)
+	}
+	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.shows("get machines", `(?i)web-1 .*booting`)
+	s.shows("cluster transfer s3", "s3 leads")
+	s.shows("cluster transfer s2", "s2 leads")
+	s.shows("provider lost lab --yes", "is responding")
+
+	s.kill("s1")
+	viaS2 := " --server 127.0.0.1:" + s.servers["s2"].flags[1]
+	s.shows("cluster transfer s1"+viaS2, "no server s1 is reachable")
+	s.shows("provider lost lab --yes"+viaS2, "gave up 1 machine")
+	s.shows("delete pool web --yes"+viaS2, "web")
+	s.shows("get pool web"+viaS2, "cannot find pool")
 }
