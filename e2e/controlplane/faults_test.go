@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -62,45 +61,53 @@ var allFaults = append(basicFaults,
 	fault{"flipped bits in snapshots", corruption("raft/snapshots/*/state.bin")},
 )
 
+// roundsPerCluster keeps a long run fast: a restart loads every remembered request and replays the log since the last snapshot, so
+// faults get slower as a cluster ages.
+const roundsPerCluster = 20
+
 // TestFaults injects faults one after another, in rounds that have each kind once. The cluster must recover from each, and the
 // history of each round must be linearizable.
 func TestFaults(t *testing.T) {
-	nodes, kinds, count := newNodes(t, 3), slices.Clone(basicFaults), len(basicFaults)
-	if !testing.Short() {
-		kinds, count = slices.Clone(allFaults), *faultCount
-		for _, n := range nodes {
-			n.formatDisk()
-		}
-	}
-	c := newCluster(t, currentRelease, nodes)
-	if !testing.Short() {
-		c.forceSnapshots()
-	}
-	random := rand.New(rand.NewPCG(*faultSeed, 0))
-	injected, writes := 0, uint64(0)
-	for ; injected < count; injected += len(kinds) {
-		random.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
-		writes += c.underLoad(func() {
-			for _, f := range kinds {
-				victim, role := c.leader(), "leader"
-				duration := longestFault
-				if !testing.Short() {
-					if random.IntN(3) == 0 {
-						victim, role = after(nodes, victim), "follower"
-					}
-					duration = longestFault >> random.IntN(6)
-				}
-				t.Logf("%s: %s, %s %s, for %s", time.Now().Format(time.StampMilli), f.name, role, victim.name, duration)
-				f.inject(c, victim, func() { <-time.After(duration) })
+	if testing.Short() {
+		c := newCluster(t, currentRelease, newNodes(t, 3))
+		c.underLoad(func() {
+			for _, f := range basicFaults {
+				f.inject(c, c.leader(), func() { <-time.After(longestFault) })
 			}
 			c.leader()
 		})
-		t.Logf("%d faults and %d writes are verified", injected+len(kinds), writes)
+		return
 	}
-	if !testing.Short() {
-		t.Logf("seed %d: %d acknowledged writes, each applied exactly once", *faultSeed, writes)
-		result("faults_survived", float64(injected), "faults", 5000, injected >= 5000)
+	random, injected, writes := rand.New(rand.NewPCG(*faultSeed, 0)), 0, uint64(0)
+	for injected < *faultCount && !t.Failed() {
+		t.Run("cluster", func(t *testing.T) {
+			nodes := newNodes(t, 3)
+			for _, n := range nodes {
+				n.formatDisk()
+			}
+			c := newCluster(t, currentRelease, nodes)
+			c.forceSnapshots()
+			for round := 0; round < roundsPerCluster && injected < *faultCount; round++ {
+				writes += c.underLoad(func() { c.injectAll(random) })
+				injected += len(allFaults)
+				t.Logf("verified %d faults and %d acknowledged writes, each applied exactly once", injected, writes)
+			}
+		})
 	}
+	result("faults_survived", float64(injected), "faults", 5000, injected >= 5000)
+}
+
+// injectAll injects each kind of fault once. Most are brief, and so end in the middle of an election or before it.
+func (c *cluster) injectAll(random *rand.Rand) {
+	for _, i := range random.Perm(len(allFaults)) {
+		f, victim, role, duration := allFaults[i], c.leader(), "leader", longestFault>>random.IntN(6)
+		if random.IntN(3) == 0 {
+			victim, role = after(c.nodes, victim), "follower"
+		}
+		c.t.Logf("%s: %s, %s %s, for %s", time.Now().Format(time.StampMilli), f.name, role, victim.name, duration)
+		f.inject(c, victim, func() { <-time.After(duration) })
+	}
+	c.leader()
 }
 
 func result(name string, value float64, unit string, goal float64, met bool) {
@@ -188,7 +195,7 @@ func dropUnsyncedData(n *node) {
 func fillDisk(c *cluster, victim *node, hold func()) {
 	shell(c.t, "cd %s; ! fallocate -l 1G filler; test $(stat -f -c %%a .) -lt 256", victim.ownDisk())
 	hold()
-	check(c.t, os.Remove(filepath.Join(victim.disk, "filler")))
+	shell(c.t, "cd %s; rm filler; sync .", victim.disk) // A power loss must not bring it back.
 }
 
 func stallDisk(c *cluster, victim *node, hold func()) {
