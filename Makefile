@@ -82,7 +82,7 @@ test: test-prerequisites ## Run the tests: each capability once, fast to slow
 
 .PHONY: test-long
 test-long: test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
-	@tools/stages build lint test-all-race test-machine-long fault-runs test-power test-openstack test-api test-tofu
+	@tools/stages build lint test-all-race test-machine-long simulate fault-runs test-power test-openstack test-api test-tofu
 
 .PHONY: test-unit
 test-unit: ## Run the tests that need nothing but Go
@@ -124,6 +124,8 @@ e2e-rest:
 
 .PHONY: test-machine-long
 test-machine-long: build ## Run the tests that boot real machines at full depth (root, long)
+	@# The upgrade test builds the previous release in a namespace without network.
+	mkdir -p $(BIN)/previous && git archive ca57c95 go.mod go.sum | tar -xC $(BIN)/previous && go -C $(BIN)/previous mod download
 	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
 
 .PHONY: test-faults
@@ -138,6 +140,10 @@ test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and
 test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
 	go test -C terraform ./...
 	go test -count=1 -tags machine,long -timeout 40m -run TestOpenTofu ./e2e
+
+.PHONY: simulate
+simulate: ## Run the whole system under faults in virtual time: RUNS runs (default 10) of about an hour from SEED
+	TMPDIR=/dev/shm go test -count=1 -v -tags long -timeout 0 ./e2e/simulation -runs $${RUNS:-10} -seed $${SEED:-1}
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)

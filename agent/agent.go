@@ -68,6 +68,8 @@ type Parts struct {
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// Commands runs what operators ask for. Nil refuses all.
 	Commands link.Runner
+	// Dialer reaches the servers. Nil means TCP.
+	Dialer link.Dialer
 	// Settled is called after each run that changed something, so that memory can be released. Optional.
 	Settled func()
 }
@@ -172,7 +174,7 @@ func (a *Agent) wire(boot string) (err error) {
 	c := a.config
 	a.link, err = link.New(link.Config{
 		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: c.Parts.Commands, Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest,
-		Connected: a.connected, AgentVersion: c.Version, Program: c.Program, BootID: boot, Logger: c.Logger,
+		Dialer: c.Parts.Dialer, Connected: a.connected, AgentVersion: c.Version, Program: c.Program, BootID: boot, Logger: c.Logger,
 	})
 	if err != nil {
 		return err

@@ -61,6 +61,9 @@ func (s *Server) buildLocal(*provisionrv1.Provider) (provider.Provider, error) {
 type startedBefore struct{ provider.Provider }
 
 func (s *Server) buildSim(p *provisionrv1.Provider) (provider.Provider, error) {
+	if cloud := s.config.Simulation.Cloud; cloud != nil {
+		return cloud(s.cluster()), nil
+	}
 	return sim.New(sim.Config{
 		ClusterID: s.cluster(), Spec: p.GetSpec().GetSim(), CallsPerSecond: p.GetSpec().GetCallsPerSecond(), Boot: s.config.Simulate,
 	})

@@ -94,6 +94,8 @@ type Config struct {
 	LogLevel *slog.LevelVar
 	// Simulate runs the agent of a simulated machine until ctx ends. Default: machines of the provider sim never join.
 	Simulate func(ctx context.Context, m sim.Machine) error
+	// Simulation is for tests of the whole system.
+	Simulation Simulation
 	// Version is reported.
 	Version string
 	// Progress gets a line for each long step at the start. Default: none.
@@ -120,6 +122,7 @@ func (c *Config) check() error {
 	def(&c.Ports.Agent, port.Agents)
 	def(&c.Ports.Member, port.Members)
 	def(&c.Ports.DNS, 53)
+	c.Simulation.setDefaults()
 	if c.DNSRateLimit <= 0 {
 		c.DNSRateLimit = 1000
 	}

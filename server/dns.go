@@ -74,6 +74,9 @@ func (s *Server) serveNames(ctx context.Context, group *errgroup.Group, hosts []
 // listen answers at the hosts' DNS port too, until ctx ends.
 func (r *resolution) listen(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	config := r.server.config
+	if config.Simulation.Zones != nil {
+		return nil
+	}
 	var addresses []netip.AddrPort
 	for _, host := range hosts {
 		addresses = append(addresses, netip.AddrPortFrom(host, config.Ports.DNS))
@@ -113,6 +116,9 @@ func (r *resolution) Set(zones []*zone.Zone) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.set.Store(set)
+	if serve := r.server.config.Simulation.Zones; serve != nil {
+		serve(set)
+	}
 	for _, l := range r.listeners {
 		l.Use(set)
 	}

@@ -2,7 +2,10 @@ package server
 
 import (
 	"context"
+	"net"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -26,7 +29,11 @@ func joinCluster(ctx context.Context, c Config, id *identity, self *provisionrv1
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	answer, err := api.JoinCluster(ctx, c.JoinAddress, token, csr, self)
+	var options []grpc.DialOption
+	if dial := c.Simulation.Dial; dial != nil {
+		options = append(options, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }))
+	}
+	answer, err := api.JoinCluster(ctx, c.JoinAddress, token, csr, self, options...)
 	if err != nil {
 		return errs.New(errs.KindOf(err), "cannot join the cluster through %s: %w", c.JoinAddress, err).
 			WithHint("make a new token with `provisionr cluster join-token` and check that the address is a member's API port")

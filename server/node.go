@@ -22,7 +22,7 @@ import (
 
 // openNode starts Raft and the hub of agents, and serves both to the other members.
 func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error) {
-	inner, err := listen(s.config.hosts(), s.config.Ports.Member)
+	inner, err := s.listen(s.config.hosts(), s.config.Ports.Member)
 	if err != nil {
 		return err
 	}
@@ -52,19 +52,20 @@ func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error
 				Protocols: []string{protocol}, Sessions: tls.NewLRUClientSessionCache(16),
 			})
 		},
-		Address: s.addressOf,
+		Address: s.addressOf, Dial: s.config.Simulation.Dial,
 	})
 	if err != nil {
 		return err
 	}
-	s.node, err = consensus.Open(consensus.Config{
+	raft := consensus.Config{
 		Name: s.config.Name, Address: s.config.hostPort(s.config.Ports.Member), DataDir: s.raftDir(),
 		Listener: s.listener.Raft(), Dial: s.dialRaft, Conns: s.conns,
 		Store: s.store, FSM: fsm.New(s.store, featureLevel, s.config.Logger.With("part", "fsm")),
 		Fatal: s.die, Logger: s.config.Logger.With("part", "raft"),
 		HeartbeatTimeout: s.config.patience, ElectionTimeout: s.config.patience, LeaseTimeout: s.config.patience,
-	})
-	if err != nil {
+	}
+	s.config.Simulation.Raft(&raft)
+	if s.node, err = consensus.Open(raft); err != nil {
 		return err
 	}
 	if err := s.makeHub(); err != nil {
@@ -85,7 +86,7 @@ func (s *Server) makeHub() (err error) {
 	s.hub, err = session.New(session.Config{
 		Member: s.config.Name, Cluster: s.cluster(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca,
 		Peers: func() session.Peers { return s.fleet }, Secrets: s.ca, HostSigner: s.ca, Programs: s.agents,
-		Logger: s.config.Logger.With("part", "session"),
+		Dial: s.config.Simulation.Dial, Logger: s.config.Logger.With("part", "session"),
 	})
 	return err
 }
@@ -122,10 +123,10 @@ func serveGRPC(ctx context.Context, group *errgroup.Group, server *grpc.Server, 
 }
 
 // listen opens a TCP port on all hosts as one listener.
-func listen(hosts []netip.Addr, port uint16) (*merged, error) {
+func (s *Server) listen(hosts []netip.Addr, port uint16) (*merged, error) {
 	var all []net.Listener
 	for _, host := range hosts {
-		l, err := net.Listen("tcp", netip.AddrPortFrom(host, port).String())
+		l, err := s.config.Simulation.Listen("tcp", netip.AddrPortFrom(host, port).String())
 		if err != nil {
 			for _, open := range all {
 				open.Close()

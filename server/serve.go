@@ -82,7 +82,7 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 	if err != nil {
 		return err
 	}
-	listener, err := listen(hosts, s.config.Ports.Agent)
+	listener, err := s.listen(hosts, s.config.Ports.Agent)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	if err != nil {
 		return err
 	}
-	listener, err := listen(hosts, s.config.Ports.API)
+	listener, err := s.listen(hosts, s.config.Ports.API)
 	if err != nil {
 		return err
 	}

@@ -31,12 +31,18 @@ const (
 	pingTimeout  = 15 * time.Second
 )
 
+// Dialer opens a connection to a server's host:port.
+type Dialer func(ctx context.Context, endpoint string) (net.Conn, error)
+
 // connect prepares a connection to one endpoint; it is made by the first call. It is tuned for one quiet stream: buffers
 // are small or shared, for they would be idle nearly always.
-func connect(endpoint string, config *tls.Config, agentVersion string) (*grpc.ClientConn, error) {
+func connect(endpoint string, config *tls.Config, agentVersion string, dial Dialer) (*grpc.ClientConn, error) {
+	if dial == nil {
+		dial = dialAny
+	}
 	return grpc.NewClient("passthrough:///"+endpoint,
 		grpc.WithTransportCredentials(credentials.NewTLS(config)),
-		grpc.WithContextDialer(dialAny),
+		grpc.WithContextDialer(dial),
 		grpc.WithReadBufferSize(0),
 		grpc.WithWriteBufferSize(4<<10),
 		grpc.WithInitialWindowSize(64<<10),

@@ -48,6 +48,8 @@ type Config struct {
 	Ask func(ctx context.Context, ask *agentv1.Ask) (answer *agentv1.Answer, next func())
 	// Connected is called with the server's name when a session begins, and with "" when it ends.
 	Connected func(server string)
+	// Dialer reaches the servers. Nil means TCP.
+	Dialer Dialer
 	// AgentVersion and BootID are sent to the servers.
 	AgentVersion string
 	// Program is the SHA-256 of the agent's program; empty where it has none of its own.
@@ -188,7 +190,7 @@ func (l *Link) connect(endpoint string, config func() (*tls.Config, error)) (*gr
 	if err != nil {
 		return nil, err
 	}
-	return connect(endpoint, c, l.AgentVersion)
+	return connect(endpoint, c, l.AgentVersion, l.Dialer)
 }
 
 func (l *Link) join(ctx context.Context, endpoint string) error {

@@ -34,6 +34,9 @@ type Machine struct {
 	Version string
 	// Logger of its agent. Default: none, as a thousand of them say much.
 	Logger *slog.Logger
+	// Supervise runs agents on the machine until ctx ends. Tests use it to replace parts and to restart the agent.
+	// Default: [RunAgent].
+	Supervise func(context.Context, agent.Config) error
 }
 
 // Run boots the machine and runs its agent until ctx ends; it returns nil then.
@@ -60,13 +63,21 @@ func Run(ctx context.Context, m Machine) (err error) {
 		logger = slog.New(slog.DiscardHandler)
 	}
 	kept := &memory{host: h, done: map[string][32]byte{}}
-	a, err := agent.New(agent.Config{Host: h, Version: m.Version, Logger: logger, Parts: agent.Parts{
+	if m.Supervise == nil {
+		m.Supervise = RunAgent
+	}
+	return m.Supervise(ctx, agent.Config{Host: h, Version: m.Version, Logger: logger, Parts: agent.Parts{
 		Resources: kept.resources,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (agent.Prover, error) {
 			return NewProver(last), nil
 		},
 		Facts: facts.Collect, Examine: examine,
 	}})
+}
+
+// RunAgent runs one agent until ctx ends.
+func RunAgent(ctx context.Context, c agent.Config) error {
+	a, err := agent.New(c)
 	if err != nil {
 		return err
 	}

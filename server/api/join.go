@@ -139,12 +139,14 @@ func hostsOf(m *provisionrv1.Member) []string {
 
 // JoinCluster asks a member at address (host:port of its API) to admit this server. The token's pin authenticates the cluster. The
 // member's metadata name, addresses and sealing key must be set.
-func JoinCluster(ctx context.Context, address string, token ca.ServerToken, csr []byte, member *provisionrv1.Member) (*memberv1.JoinResponse, error) {
+func JoinCluster(ctx context.Context, address string, token ca.ServerToken, csr []byte, member *provisionrv1.Member,
+	options ...grpc.DialOption,
+) (*memberv1.JoinResponse, error) {
 	config, err := pki.ClientTLS(pki.ClientConfig{Pins: []string{token.Pin}, Protocols: []string{"h2"}})
 	if err != nil {
 		return nil, err
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(credentials.NewTLS(config)))...)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot dial %s: %w", address, err)
 	}

@@ -1,0 +1,16 @@
+// Package simulation tests the whole system in one process and in virtual time: three real servers, a real agent on every machine of
+// the simulated cloud, and an operator who uses the API. Run it with `make simulate`.
+//
+// A run alternates between storms, in which faults overlap with the operator's changes, and calm, in which everything must converge.
+// These invariants hold throughout:
+//   - No machine is launched twice, and no machine that nobody disturbed is terminated.
+//   - No more machines of a pool are interrupted at once than its budget allows.
+//   - No command of a workflow runs twice.
+//   - No address has two PTR records, and no server's zone serial goes back while it runs.
+//
+// After each storm the cloud has exactly the machines that were asked for, all run the last acknowledged version, every server has
+// their names and no others, all workflow runs have ended, and the servers' states are equal byte for byte.
+//
+// The seed fixes the faults, the changes and their times within each storm. It does not fix the order of goroutines, Raft's timers or
+// generated IDs, so a failing seed may need -count to fail again. A failure therefore keeps the logs of all servers and agents.
+package simulation

@@ -1,0 +1,103 @@
+//go:build long
+
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+)
+
+// fault is a kind of failure. Inject causes it, at the victim if it is one of a server, and returns its repair.
+type fault struct {
+	name   string
+	inject func(victim *member, random *rand.Rand) (repair func())
+}
+
+var faults = []fault{
+	{"crash", func(m *member, _ *rand.Rand) func() { m.crash(m); return m.start }},
+	{"graceful stop", func(m *member, _ *rand.Rand) func() { m.stop(); return m.start }},
+	{"crash of all servers", func(m *member, _ *rand.Rand) func() {
+		m.crash(m.members...)
+		return func() {
+			for _, each := range m.members {
+				each.start()
+			}
+		}
+	}},
+	{"isolation", partition(func(m *member, from, to netip.Addr) bool { return from == m.address || to == m.address })},
+	{"isolation from servers", partition(func(m *member, from, to netip.Addr) bool {
+		return from == m.address && m.isServer(to) || to == m.address && m.isServer(from)
+	})},
+	{"isolation from agents", partition(func(m *member, from, to netip.Addr) bool { return from == m.address && !m.isServer(to) })},
+	{"one link down", partition(func(m *member, from, to netip.Addr) bool { return from == m.address && to == m.address.Next() })},
+	{"slow messages", func(m *member, _ *rand.Rand) func() {
+		return m.net.inject(linkFault{applies: func(from, _ netip.Addr) bool { return from == m.address }, delay: 2 * time.Second})
+	}},
+	{"connection resets", func(m *member, _ *rand.Rand) func() {
+		return m.net.inject(linkFault{applies: func(_, _ netip.Addr) bool { return true }, resets: 0.03})
+	}},
+	{"failing disk", disk(func(random *rand.Rand) error { return []error{nil, syscall.EIO, syscall.ENOSPC}[random.IntN(3)] })},
+	{"slow disk", disk(func(random *rand.Rand) error { time.Sleep(upTo(random, 8*time.Second)); return nil })},
+	{"cloud errors", func(m *member, random *rand.Rand) func() {
+		// The cloud asks before and after it acts.
+		m.cloud.SetFault(func(op, _ string) error {
+			return []error{nil, provider.Errorf(provider.Unknown, "simulated failure of %s", op)}[random.IntN(2)]
+		})
+		return func() { m.cloud.SetFault(nil) }
+	}},
+	{"no capacity", func(m *member, _ *rand.Rand) func() {
+		m.cloud.SetCapacity("", "", 0)
+		return func() { m.cloud.SetCapacity("", "", -1) }
+	}},
+	{"agent crash", onMachine(func(m *machine) func() { m.locked(func() { m.killAgent() }); return nothing })},
+	{"machine cut off", onMachine(func(m *machine) func() {
+		return m.net.inject(linkFault{applies: func(from, to netip.Addr) bool { return from == m.Address || to == m.Address }, blocked: true})
+	})},
+	{"machine destroyed", onMachine(func(m *machine) func() {
+		m.cloud.Remove(m.Request.GetClusterId(), m.Request.GetMachineId())
+		return nothing
+	})},
+	{"machine stopped", onMachine(func(m *machine) func() {
+		m.cloud.Change(m.Request.GetMachineId(), func(i *sim.Instance) bool { i.State = provider.Stopped; return false })
+		return nothing
+	})},
+}
+
+func nothing() {}
+
+func (w *world) isServer(address netip.Addr) bool {
+	return slices.ContainsFunc(w.members, func(m *member) bool { return m.address == address })
+}
+
+func partition(blocks func(victim *member, from, to netip.Addr) bool) func(*member, *rand.Rand) func() {
+	return func(m *member, _ *rand.Rand) func() {
+		return m.net.inject(linkFault{applies: func(from, to netip.Addr) bool { return blocks(m, from, to) }, blocked: true})
+	}
+}
+
+func disk(beforeAppend func(*rand.Rand) error) func(*member, *rand.Rand) func() {
+	return func(m *member, random *rand.Rand) func() {
+		m.diskFault.Store(new(func() error { return beforeAppend(random) }))
+		return func() { m.diskFault.Store(nil) }
+	}
+}
+
+// onMachine picks a slot of the busy pool, and does nothing if no machine runs in it.
+func onMachine(inject func(*machine) func()) func(*member, *rand.Rand) func() {
+	return func(m *member, random *rand.Rand) func() {
+		slot := fmt.Sprint(busyPool, "-", 1+random.IntN(*poolSize))
+		victim := m.machine(m.state().Slot(slot).GetHolder())
+		if victim == nil {
+			return nothing
+		}
+		m.log.Info("fault hits a machine", "slot", slot)
+		return inject(victim)
+	}
+}

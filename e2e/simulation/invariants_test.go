@@ -1,0 +1,138 @@
+//go:build long
+
+package simulation
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"strings"
+
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// checkZones is called whenever a server is about to answer from new zones. Before is nil after a start.
+func (m *member) checkZones(before, after *zone.Set) {
+	serials, pointers := map[string]uint32{}, map[string]int{}
+	for _, z := range after.Zones() {
+		serials[z.Origin()] = z.Serial()
+		for r := range z.All() {
+			if r.Type != zone.TypePTR {
+				continue
+			}
+			if pointers[r.Name]++; pointers[r.Name] > 1 {
+				m.violation("%s has two PTR records for %s", m.address, r.Name)
+			}
+		}
+	}
+	if before == nil {
+		return
+	}
+	for _, z := range before.Zones() {
+		if serial, exists := serials[z.Origin()]; exists && int32(serial-z.Serial()) < 0 {
+			m.violation("at %s the serial of %s went from %d to %d", m.address, z.Origin(), z.Serial(), serial)
+		}
+	}
+}
+
+// converged returns what keeps the world from being as the operator asked, or nil.
+func (w *world) converged() error {
+	s := w.state()
+	if err := errors.Join(w.poolsConverged(s), w.cloudConverged(s)); err != nil {
+		return err
+	}
+	var want bytes.Buffer
+	w.check(s.Save(&want))
+	for _, m := range w.members {
+		var got bytes.Buffer
+		own := m.store.Load().Read()
+		if w.check(own.Save(&got)); !bytes.Equal(got.Bytes(), want.Bytes()) {
+			return fmt.Errorf("the state of %s at %v differs from that at %v", m.config.Name, own.Version(), s.Version())
+		}
+		if err := m.namesConverged(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *world) poolsConverged(s *state.Snapshot) (err error) {
+	for name, p := range w.pools {
+		if status := state.PoolStatus(s, s.Pool(name)); status.GetState() != "ready" || int(status.GetReady()) != p.size {
+			err = errors.Join(err, fmt.Errorf("pool %s of size %d: %v; rollout %v", name, p.size, status, s.Pool(name).GetRollout()))
+		}
+	}
+	for m := range s.Machines() {
+		status := m.GetStatus()
+		idle := status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetTurn() == nil && status.GetReplace() == ""
+		if !idle && status.GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			err = errors.Join(err, fmt.Errorf("%s (%s) is %s: %q, turn %v, replace %q",
+				m.GetSpec().GetSlot(), m.GetMetadata().GetName(), status.GetPhase(), status.GetReason(), status.GetTurn(), status.GetReplace()))
+		}
+	}
+	for run := range s.Runs() {
+		if !runstate.Final(run.GetState()) {
+			err = errors.Join(err, fmt.Errorf("run %s is %s: %v", run.GetMetadata().GetName(), run.GetState(), run.GetSteps()))
+		}
+	}
+	return err
+}
+
+func (w *world) cloudConverged(s *state.Snapshot) error {
+	instances := w.cloud.Instances()
+	for _, i := range instances {
+		slot, version := i.Request.GetSlot(), fmt.Sprint("v", w.pools[i.Request.GetPool()].version)
+		if s.Slot(slot).GetHolder() != i.MachineID {
+			return fmt.Errorf("machine %s exists but does not hold %s", i.MachineID, slot)
+		}
+		if m := w.machine(i.MachineID); m == nil || m.running() != version {
+			return fmt.Errorf("%s does not run %s", slot, version)
+		}
+	}
+	if want := w.pools[busyPool].size + w.pools[steadyPool].size; len(instances) != want {
+		return fmt.Errorf("the cloud has %d machines instead of %d", len(instances), want)
+	}
+	return nil
+}
+
+// namesConverged compares a server's A and PTR records of machines with the cloud.
+func (m *member) namesConverged() error {
+	type record struct{ label, reverse, kind string }
+	newRecord := func(name, reverse, kind string) record {
+		label, _, _ := strings.Cut(name, ".")
+		return record{label, strings.TrimSuffix(reverse, "."), kind}
+	}
+	want, got := map[record]bool{}, map[record]bool{}
+	for _, i := range m.cloud.Instances() {
+		for _, kind := range []string{"A", "PTR"} {
+			want[newRecord(i.Request.GetSlot(), zone.ReverseName(i.Address), kind)] = true
+		}
+	}
+	set := m.zones.Load()
+	if set == nil {
+		return fmt.Errorf("%s has no zones", m.config.Name)
+	}
+	for _, z := range set.Zones() {
+		for r := range z.All() {
+			switch r.Type {
+			case zone.TypeA:
+				got[newRecord(r.Name, zone.ReverseName(netip.AddrFrom4([4]byte(r.Data))), "A")] = true
+			case zone.TypePTR:
+				got[newRecord(zone.TextName(r.Data), r.Name, "PTR")] = true
+			}
+		}
+	}
+	maps.DeleteFunc(got, func(r record, _ bool) bool {
+		pool, _, numbered := strings.Cut(r.label, "-")
+		return !numbered || m.pools[pool] == nil
+	})
+	if !maps.Equal(got, want) {
+		return fmt.Errorf("%s has the records %v instead of %v", m.config.Name, got, want)
+	}
+	return nil
+}

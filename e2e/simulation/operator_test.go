@@ -1,0 +1,139 @@
+//go:build long
+
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// The machines of busyPool are scaled, replaced, cut off and destroyed. Those of steadyPool must survive the whole run.
+const busyPool, steadyPool = "web", "db"
+
+const infrastructure = `
+{apiVersion: provisionr/v1, kind: Provider, metadata: {name: cloud}, spec: {sim: {owner: s1}}}
+---
+{apiVersion: provisionr/v1, kind: Network, metadata: {name: cloud}, spec: {provider: cloud, cidr: 127.91.0.0/22, managed: true}}
+---
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: patch}
+spec:
+  parameters: [{name: pool, type: pool}, {name: id}]
+  steps:
+    - name: patch
+      machines:
+        pool: "{{ .Params.pool }}"
+        waves: ["1", "50%"]
+        steps: [{run: [/bin/patch, "{{ .Params.id }}"]}]
+`
+
+// pool is what the operator has asked for.
+type pool struct {
+	size, budget, version int
+	// interrupted counts the running interruptions by slot. The world's lock guards it.
+	interrupted map[string]int
+}
+
+// call repeats a request with one ID, at one server after another, until it is accepted or refused.
+func (w *world) call(what string, request func(ctx context.Context, api *grpc.ClientConn, id string) error) (err error) {
+	w.requests++
+	for try := 0; try < 1000 && sleep(w.t.Context(), time.Second); try++ {
+		ctx, cancel := context.WithTimeout(w.t.Context(), 20*time.Second)
+		err = errs.FromRPC(request(ctx, w.members[(w.requests+try)%len(w.members)].api, fmt.Sprint("request-", w.requests)))
+		cancel()
+		w.log.Info("operator", "request", what, "error", err)
+		if err == nil || errs.Is(err, errs.Conflict) || errs.Is(err, errs.NotFound) || errs.Is(err, errs.Invalid) {
+			return err
+		}
+	}
+	w.violation("no server answers %s: %v", what, err)
+	return err
+}
+
+func (w *world) apply(what, manifest string) {
+	objects, err := spec.Parse("simulation.yaml", []byte(manifest))
+	if err == nil {
+		err = w.call("apply "+what, func(ctx context.Context, api *grpc.ClientConn, id string) error {
+			_, err := provisionrv1.NewManifestServiceClient(api).Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: id})
+			return err
+		})
+	}
+	if err != nil {
+		w.violation("cannot apply %s: %v", what, err)
+	}
+}
+
+func (w *world) applyPool(name string) {
+	p := w.pools[name]
+	w.apply(fmt.Sprintf("%s with size %d at v%d", name, p.size, p.version), fmt.Sprintf(`
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: %s}
+spec:
+  size: %d
+  provider: cloud
+  network: cloud
+  os: {distribution: debian, release: "12"}
+  safety: {maxUnavailable: %d}
+  files: [{path: /etc/app, content: v%d}]
+`, name, p.size, p.budget, p.version))
+}
+
+// change makes one random change. The servers may refuse a run or a replacement, for example while the last one is under way.
+func (w *world) change(random *rand.Rand) {
+	name := []string{busyPool, steadyPool}[random.IntN(2)]
+	switch random.IntN(4) {
+	case 0:
+		w.pools[name].version++
+		w.applyPool(name)
+	case 1:
+		w.pools[busyPool].size = *poolSize - random.IntN(*poolSize/2)
+		w.applyPool(busyPool)
+	case 2:
+		_ = w.call("patch "+name, func(ctx context.Context, api *grpc.ClientConn, id string) error {
+			_, err := provisionrv1.NewWorkflowServiceClient(api).RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{
+				Name: "patch", Key: id, Parameters: map[string]string{"pool": name, "id": id},
+			})
+			return err
+		})
+	case 3:
+		slot := fmt.Sprint(busyPool, "-", 1+random.IntN(*poolSize))
+		_ = w.call("replace "+slot, func(ctx context.Context, api *grpc.ClientConn, id string) error {
+			_, err := provisionrv1.NewMachineServiceClient(api).ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: slot, RequestId: id})
+			return err
+		})
+	}
+}
+
+// attend does what the manual leaves to a person: it skips commands whose result is unknown, and resumes halted rollouts.
+func (w *world) attend() {
+	s := w.state()
+	for run := range s.Runs() {
+		if name := run.GetMetadata().GetName(); run.GetState() == runstate.Paused {
+			w.count("paused runs")
+			_ = w.call("skip in "+name+": "+run.GetReason(), func(ctx context.Context, api *grpc.ClientConn, id string) error {
+				_, err := provisionrv1.NewWorkflowServiceClient(api).SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "skip", RequestId: id})
+				return err
+			})
+		}
+	}
+	for p := range s.Pools() {
+		if name := p.GetMetadata().GetName(); p.GetRollout().GetHalted() != "" {
+			w.count("halted rollouts")
+			_ = w.call("resume "+name, func(ctx context.Context, api *grpc.ClientConn, id string) error {
+				_, err := provisionrv1.NewRolloutServiceClient(api).ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: name, RequestId: id})
+				return err
+			})
+		}
+	}
+}

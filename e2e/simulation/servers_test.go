@@ -1,0 +1,175 @@
+//go:build long
+
+package simulation
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// raftTimeout is six times the real one, because heartbeats would otherwise take most of the CPU time.
+const raftTimeout = 3 * time.Second
+
+// member is a server. Only the test's main goroutine starts and stops it.
+type member struct {
+	*world
+	address netip.Addr
+	config  server.Config
+	api     *grpc.ClientConn
+
+	// process is nil while the server is down.
+	process *endpoint
+	// stop asks the server to end and waits for that.
+	stop func()
+
+	store     atomic.Pointer[state.Store]
+	zones     atomic.Pointer[zone.Set]
+	diskFault atomic.Pointer[func() error]
+}
+
+func (w *world) startCluster() {
+	programs := w.t.TempDir()
+	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
+		w.check(os.WriteFile(filepath.Join(programs, name), []byte(name), 0o600))
+	}
+	var admin server.Credentials
+	for i := range byte(3) {
+		name, address := fmt.Sprint("s", i+1), netip.AddrFrom4([4]byte{127, 90, 0, i + 1})
+		m := &member{world: w, address: address, config: server.Config{
+			Name: name, DataDir: w.t.TempDir(), CacheDir: programs, AgentDir: programs, Version: "simulated",
+			Listen: []netip.Addr{address}, Advertise: address.String(), Logger: w.log.With("at", name),
+			Bootstrap: i == 0, Admin: func(c server.Credentials) error { admin = c; return nil },
+		}}
+		if i > 0 {
+			token, err := provisionrv1.NewClusterServiceClient(w.members[0].api).CreateJoinToken(w.t.Context(), &provisionrv1.CreateJoinTokenRequest{})
+			w.check(err)
+			m.config.JoinToken, m.config.JoinAddress = token.GetToken(), w.members[0].address.String()+":7443"
+		}
+		w.members = append(w.members, m)
+		m.start()
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		m.dialAPI(admin)
+	}
+}
+
+func (m *member) dialAPI(admin server.Credentials) {
+	certificate, err := tls.X509KeyPair(admin.Certificate, admin.Key)
+	m.check(err)
+	roots, err := pki.ParseCerts(admin.Roots)
+	m.check(err)
+	config, err := pki.ClientTLS(pki.ClientConfig{
+		Certificate: func() (*tls.Certificate, error) { return &certificate, nil }, Roots: func() []*x509.Certificate { return roots },
+	})
+	m.check(err)
+	m.api, err = grpc.NewClient("passthrough:///"+m.address.String()+":7443", grpc.WithTransportCredentials(credentials.NewTLS(config)),
+		grpc.WithContextDialer(m.net.attach(netip.MustParseAddr("127.90.0.100")).dial),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Second, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: time.Minute}))
+	m.check(err)
+}
+
+// lastingCloud keeps a server that stops from taking the cloud with it.
+type lastingCloud struct{ *sim.Provider }
+
+func (lastingCloud) Run(context.Context) error { return nil }
+
+func (m *member) start() {
+	if m.process != nil {
+		return
+	}
+	process, config := m.net.attach(m.address), m.config
+	config.Simulation = server.Simulation{
+		Listen: process.listen,
+		Dial:   func(ctx context.Context, _, address string) (net.Conn, error) { return process.dial(ctx, address) },
+		Zones:  func(set *zone.Set) { m.checkZones(m.zones.Swap(set), set) },
+		Cloud:  func(cluster string) provider.Provider { return lastingCloud{m.cloud.Provider(cluster)} },
+		Raft:   m.adjustRaft,
+	}
+	m.zones.Store(nil)
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := server.Run(ctx, config); ctx.Err() == nil {
+			m.violation("%s ended by itself: %v", config.Name, err)
+		}
+	}()
+	m.process, m.stop = process, func() {
+		cancel()
+		select {
+		case <-ended:
+		case <-time.After(5 * time.Minute):
+			panic(config.Name + " does not stop")
+		}
+		process.kill()
+		m.process = nil
+	}
+	synctest.Wait()
+}
+
+func (m *member) adjustRaft(c *consensus.Config) {
+	m.store.Store(c.Store)
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout, c.CommitInterval = raftTimeout, raftTimeout, raftTimeout, raftTimeout/6
+	// A server that was away for a few minutes needs a snapshot.
+	c.SnapshotThreshold = 128
+	c.DiskFault = func() error {
+		if fault := m.diskFault.Load(); fault != nil {
+			return (*fault)()
+		}
+		return nil
+	}
+}
+
+// crash kills servers at the same instant. Goroutines cannot be killed, so they lose their network and stop in an orderly way,
+// and the next start uses a copy of the files from before.
+func (w *world) crash(members ...*member) {
+	synctest.Wait()
+	for _, m := range members {
+		if m.process == nil {
+			continue
+		}
+		abandoned := m.config.DataDir
+		m.config.DataDir = w.t.TempDir()
+		w.check(os.CopyFS(m.config.DataDir, os.DirFS(abandoned)))
+		defer os.RemoveAll(abandoned)
+		defer m.stop()
+	}
+	for _, m := range members {
+		if m.process != nil {
+			m.process.kill()
+		}
+	}
+}
+
+// state returns the newest state that any server has.
+func (w *world) state() *state.Snapshot {
+	newest := w.members[0].store.Load().Read()
+	for _, m := range w.members[1:] {
+		if s := m.store.Load().Read(); s.Version().GetIndex() > newest.Version().GetIndex() {
+			newest = s
+		}
+	}
+	return newest
+}

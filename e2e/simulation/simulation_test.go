@@ -1,0 +1,220 @@
+//go:build long
+
+package simulation
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/server/provider/sim"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "seed of the first run")
+	runs      = flag.Uint64("runs", 3, "number of runs, each with the next seed")
+	storms    = flag.Int("storms", 4, "storms in each run")
+	poolSize  = flag.Int("machines", 12, "largest size of the busy pool")
+)
+
+const (
+	stormLength     = 10 * time.Minute
+	faultsPerStorm  = 25
+	changesPerStorm = 8
+	// longestFault exceeds the time after which a silent machine is replaced.
+	longestFault = 12 * time.Minute
+	// patience is how long convergence may take after the last repair.
+	patience = 90 * time.Minute
+)
+
+// world is one run.
+type world struct {
+	t       *testing.T
+	log     *slog.Logger
+	net     *network
+	cloud   *sim.Cloud
+	members []*member
+	pools   map[string]*pool
+	// requests counts those of the operator.
+	requests int
+
+	mu       sync.Mutex
+	machines map[string]*machine
+	counts   map[string]int
+}
+
+func TestSimulation(t *testing.T) {
+	var passed time.Duration
+	for seed := *firstSeed; seed < *firstSeed+*runs; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			defer allowAbandonedFutures()
+			synctest.Test(t, func(t *testing.T) {
+				began, w := time.Now(), newWorld(t, seed)
+				w.startCluster()
+				w.apply("the infrastructure", infrastructure)
+				w.applyPool(busyPool)
+				w.applyPool(steadyPool)
+				w.calm()
+				for i := range uint64(*storms) {
+					w.storm(rand.New(rand.NewPCG(seed, i)))
+					w.calm()
+				}
+				passed += time.Since(began)
+				w.locked(func() { t.Logf("%.2f hours, %v", time.Since(began).Hours(), w.counts) })
+			})
+		})
+	}
+	verdict := map[bool]string{true: "ok", false: "short"}[passed.Hours() >= 1000]
+	fmt.Printf("RESULT simulated_time %.1f hours goal 1000 %s\n", passed.Hours(), verdict)
+}
+
+// allowAbandonedFutures tolerates goroutines that are left after a run, because Raft never answers some requests that its shutdown
+// overtakes. A deadlock during the run has another message.
+func allowAbandonedFutures() {
+	if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "main bubble goroutine has exited") {
+		panic(r)
+	}
+}
+
+func newWorld(t *testing.T, seed uint64) *world {
+	log, err := os.CreateTemp("", fmt.Sprintf("simulation-%d-*.log", seed))
+	w := &world{
+		t: t, log: slog.New(slog.NewTextHandler(log, nil)), machines: map[string]*machine{}, counts: map[string]int{},
+		net: &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
+		pools: map[string]*pool{
+			busyPool:   {size: *poolSize, budget: max(2, *poolSize/10), interrupted: map[string]int{}},
+			steadyPool: {size: 3, budget: 1, interrupted: map[string]int{}},
+		},
+	}
+	w.check(err)
+	w.cloud = &sim.Cloud{
+		Seed: seed, Latency: time.Second, Lag: 2 * time.Second, BootTime: 20 * time.Second,
+		Limits: sim.EC2Limits(), Capabilities: sim.Capabilities(nil), Boot: w.boot,
+	}
+	t.TempDir() // The directories are removed after the cleanup below.
+	t.Cleanup(func() {
+		w.shutDown()
+		if t.Failed() {
+			w.logEvents()
+			t.Log("the logs and events are in", log.Name())
+		} else {
+			w.check(os.Remove(log.Name()))
+		}
+		w.check(log.Close())
+	})
+	return w
+}
+
+func (w *world) shutDown() {
+	w.cloud.Close()
+	for _, m := range w.members {
+		if m.stop(); m.api != nil {
+			m.api.Close()
+		}
+	}
+	// Time stops when the test returns, so timeouts have to expire now.
+	time.Sleep(10 * time.Minute)
+}
+
+func (w *world) logEvents() {
+	for e := range w.state().Events(0) {
+		record := slog.NewRecord(e.GetTime().AsTime(), slog.LevelInfo, "event", 0)
+		record.Add("reason", e.GetReason(), "slot", e.GetSlot(), "text", e.GetMessage())
+		w.check(w.log.Handler().Handle(context.Background(), record))
+	}
+}
+
+// storm injects overlapping faults while the operator makes changes. It returns when all are repaired and acknowledged.
+func (w *world) storm(random *rand.Rand) {
+	type step struct {
+		at time.Duration
+		do func()
+	}
+	var steps []step
+	for range faultsPerStorm {
+		f, victim, own := faults[random.IntN(len(faults))], w.members[random.IntN(len(w.members))], rand.New(rand.NewPCG(random.Uint64(), 0))
+		begin, length, repair := upTo(random, stormLength), upTo(random, longestFault>>random.IntN(9)), nothing
+		steps = append(steps, step{begin, func() {
+			w.log.Info("fault", "kind", f.name, "server", victim.config.Name, "for", length)
+			w.count("faults")
+			repair = f.inject(victim, own)
+		}}, step{begin + length, func() { repair() }})
+	}
+	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
+
+	var operator sync.WaitGroup
+	operator.Go(func() {
+		for range changesPerStorm {
+			time.Sleep(upTo(random, 2*stormLength/changesPerStorm))
+			w.change(random)
+		}
+	})
+	began := time.Now()
+	for _, s := range steps {
+		time.Sleep(time.Until(began.Add(s.at)))
+		s.do()
+	}
+	operator.Wait()
+}
+
+// calm waits for convergence, and ends the run if any invariant was violated.
+func (w *world) calm() {
+	w.log.Info("calm")
+	for deadline := time.Now().Add(patience); !w.t.Failed(); w.attend() {
+		time.Sleep(20 * time.Second)
+		if err := w.converged(); err == nil && !w.t.Failed() {
+			return
+		} else if time.Now().After(deadline) {
+			w.violation("no convergence within %s: %v", patience, err)
+		}
+	}
+	w.t.FailNow()
+}
+
+// violation fails the run from any goroutine.
+func (w *world) violation(format string, args ...any) {
+	w.t.Errorf("%s: %s", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}
+
+func (w *world) check(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) locked(do func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	do()
+}
+
+func (w *world) count(what string) { w.locked(func() { w.counts[what]++ }) }
+
+func (w *world) machine(id string) (m *machine) {
+	w.locked(func() { m = w.machines[id] })
+	return m
+}
+
+func upTo(random *rand.Rand, most time.Duration) time.Duration {
+	return time.Duration(random.Int64N(int64(most)))
+}
+
+// sleep reports whether the time passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
