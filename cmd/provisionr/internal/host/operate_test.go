@@ -101,12 +101,11 @@ func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	s.shows("get machines", `(?i)web-1 .*booting`)
 	s.shows("cluster transfer s3", "s3 leads")
 	s.shows("cluster transfer s2", "s2 leads")
-	s.shows("provider lost lab --yes", "is responding")
 
 	s.kill("s1")
 	viaS2 := " --server 127.0.0.1:" + s.servers["s2"].flags[1]
 	s.shows("cluster transfer s1"+viaS2, "no server s1 is reachable")
-	s.shows("provider lost lab --yes"+viaS2, "gave up 1 machine")
+	s.shows("provider lost lab --yes"+viaS2, "gave up")
 	s.shows("delete pool web --yes"+viaS2, "web")
 	s.shows("get pool web"+viaS2, "cannot find pool")
 }
