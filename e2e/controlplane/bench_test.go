@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -90,10 +91,22 @@ func writeDuring(b *testing.B, s system, n *node, writers int, action func()) (r
 }
 
 // throughput collects the rounds of one measurement.
-type throughput struct{ rates, p99s []float64 }
+type throughput struct{ rates, p99s, costs []float64 }
+
+// cpuTime returns the CPU time that all members of a system have used.
+func cpuTime(b *testing.B, s system, n *node) (total time.Duration) {
+	for range 3 {
+		var used unix.Timespec
+		check(b, unix.ClockGettime(int32(^n.process.Pid<<3|2), &used)) // The clock that clock_getcpuclockid(3) returns.
+		total, n = total+time.Duration(used.Nano()), s.follower(n)
+	}
+	return total
+}
 
 func (t *throughput) measure(b *testing.B, s system, n *node, writers int) {
+	before := cpuTime(b, s, n)
 	rate, latencies := writeDuring(b, s, n, writers, func() { <-time.After(roundTime) })
+	t.costs = append(t.costs, float64((cpuTime(b, s, n)-before).Microseconds())/float64(len(latencies)))
 	t.rates, t.p99s = append(t.rates, rate), append(t.p99s, quantile(latencies, 0.99))
 }
 
@@ -123,6 +136,7 @@ func BenchmarkWrites(b *testing.B) {
 		}
 		name := fmt.Sprint(load.writers, "_writers")
 		fmt.Printf("%s: %.0f writes/s, through a follower %.0f, etcd %.0f\n", name, ours.rate(), forwarded.rate(), theirs.rate())
+		fmt.Printf("%s: %.0f µs of CPU per write on all members, etcd %.0f\n", name, quantile(ours.costs, 0.5), quantile(theirs.costs, 0.5))
 		result(name, ours.rate()/theirs.rate(), "x_etcd", load.goal, ours.rate() >= load.goal*theirs.rate())
 		result(name+"_p99", ours.p99(), "ms", theirs.p99(), ours.p99() <= theirs.p99())
 		result(name+"_follower", forwarded.rate()/ours.rate(), "x_leader", 0.8, forwarded.rate() >= 0.8*ours.rate())
