@@ -50,7 +50,10 @@ const (
 	memoryLimit = 16 << 20
 )
 
-func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)) }
+func main() {
+	version.Detect()
+	os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
+}
 
 // cancelOnSignal cancels the context on SIGTERM or SIGINT. Handling signals costs threads, so read-only commands do without.
 func cancelOnSignal(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -1,18 +1,16 @@
 // Command provisionr is the command line, the server and the local provider's helper in one binary.
+//
+// On systems other than Linux, and with the build tag noserver, it is the command line alone.
 package main
 
 import (
 	"os"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/host"
-	"github.com/provisionr/provisionr/server/provider/local"
+	"github.com/provisionr/provisionr/internal/version"
 )
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == local.InitCommand {
-		os.Exit(local.Init(os.Args[2:]))
-	}
-	s := cli.System()
-	os.Exit(cli.Main(host.NewRoot(s), s, os.Args[1:]))
+	version.Detect()
+	os.Exit(run(cli.System(), os.Args[1:]))
 }

@@ -148,3 +148,18 @@ func TestAgentStaysSmall(t *testing.T) {
 	}
 	t.Error("cmd/provisionr-agent is missing")
 }
+
+// TestCommandLineIsPortable checks that the build for macOS links neither the server nor the agent, which need Linux.
+func TestCommandLineIsPortable(t *testing.T) {
+	cmd := exec.Command("go", "list", "-deps", module+"cmd/provisionr")
+	cmd.Env = append(os.Environ(), "GOOS=darwin", "GOARCH=arm64")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for dep := range strings.FieldsSeq(string(out)) {
+		if below(dep, "server") || below(dep, "agent") {
+			t.Errorf("the command line links %s", dep)
+		}
+	}
+}

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"os"
+	"regexp"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
@@ -30,11 +32,12 @@ func newMan() *cobra.Command {
 	}
 }
 
-// prepareMan keeps the layout of help texts, which the generator would read as Markdown.
+var indentedLines = regexp.MustCompile(`(?m)(^  .*\n)+`)
+
+// prepareMan turns help texts into the Markdown that the generator expects: indented lines keep their layout.
 func prepareMan(cmd *cobra.Command) {
-	if cmd.DisableAutoGenTag = true; cmd.Long != "" {
-		cmd.Long = "```\n" + cmd.Long + "\n```"
-	}
+	cmd.DisableAutoGenTag = true
+	cmd.Long = indentedLines.ReplaceAllString(cmp.Or(cmd.Long, cmd.Short)+"\n", "\n```\n$0```\n\n")
 	for _, sub := range cmd.Commands() {
 		prepareMan(sub)
 	}

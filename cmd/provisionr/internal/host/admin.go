@@ -27,19 +27,27 @@ func saveAdmin(dir, name, address string, c server.Credentials, s cli.Streams) e
 		}
 	}
 	// The folder has a context file of its own, which is good wherever the folder is copied to.
-	files := contexts.Context{Name: name, Servers: []string{address}, CAFile: "ca.pem", Certificate: "cert.pem", Key: "key.pem"}
-	own := filepath.Join(dir, "config.yaml")
-	if err := contexts.Set(own, files, true); err != nil {
+	if err := contexts.Set(filepath.Join(dir, "config.yaml"), adminContext("", name, address), true); err != nil {
 		return err
 	}
-	files.CAFile, files.Certificate, files.Key = filepath.Join(dir, "ca.pem"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	useAdmin(dir, name, address, s)
+	return nil
+}
+
+func adminContext(dir, name, address string) contexts.Context {
+	return contexts.Context{
+		Name: name, Servers: []string{address},
+		CAFile: filepath.Join(dir, "ca.pem"), Certificate: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
+	}
+}
+
+// useAdmin makes the credentials in dir the current context. A failure is only a warning, because a service may have no home.
+func useAdmin(dir, name, address string, s cli.Streams) {
 	path, err := contexts.DefaultPath()
 	if err == nil {
-		err = contexts.Set(path, files, true)
+		err = contexts.Set(path, adminContext(dir, name, address), true)
 	}
 	if err != nil {
-		// A service may have no home, or must not write there: the cluster begins all the same.
-		fmt.Fprintf(s.Err, "the command line does not know this cluster yet (%v); set PROVISIONR_CONFIG=%s\n", err, own)
+		fmt.Fprintf(s.Err, "the command line does not know this cluster yet (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
 	}
-	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/agentdir"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/internal/errs"
 	ports "github.com/provisionr/provisionr/internal/port"
@@ -56,7 +57,7 @@ The admin credentials become the current context. The file DATA/ready appears on
 	flags.StringVar(&f.cache, "cache", "/var/cache/provisionr", "cache of root file systems and packages, for all clusters of this host")
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of the machines")
 	flags.StringVar(&f.cidr, "cidr", "10.213.0.0/24", "network of the machines")
-	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: this program's directory)")
+	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: those installed with this program)")
 	flags.Uint16Var(&f.port, "port", ports.API, "API port; agents and members use the next two, and each additional server adds 10")
 	flags.Uint16Var(&f.dnsPort, "dns-port", 53, "DNS port; each additional server adds 1000")
 	flags.IntVar(&f.servers, "servers", 1, "number of servers, each in its own process")
@@ -87,6 +88,11 @@ func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
 	if more := f.member(f.servers + 1); more.joined() {
 		return errs.New(errs.Conflict, "cannot run %d servers: %s holds a cluster of more", f.servers, f.data).
 			WithHint("pass the same --servers as before, or remove the cluster with `provisionr dev down`")
+	}
+	if f.agentDir == "" {
+		if f.agentDir, err = agentdir.Find(ctx, s.Err); err != nil {
+			return err
+		}
 	}
 	if f.servers > 1 {
 		self, err := os.Executable()

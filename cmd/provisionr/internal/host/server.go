@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/agentdir"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/internal/errs"
 	ports "github.com/provisionr/provisionr/internal/port"
@@ -58,10 +59,14 @@ once the data directory belongs to a cluster, so a unit file can keep them.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), s) },
 	})
 	cmd.Flags().BoolVar(&f.bootstrap, "bootstrap", false, "create a cluster if the data directory holds none")
+	f.registerJoin(cmd)
+	cmd.AddCommand(newSetup(s), newRecover(s), newRestore(s), newOpenBackup(s), newMoved(s), newAdmin(s))
+	return cmd
+}
+
+func (f *serverFlags) registerJoin(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.joinToken, "join", "", "token to join a cluster with (PROVISIONR_JOIN_TOKEN)")
 	cmd.Flags().StringVar(&f.joinAddress, "join-address", "", "HOST:PORT of a member's API to join through")
-	cmd.AddCommand(newRecover(s), newRestore(s), newOpenBackup(s), newMoved(s), newAdmin(s))
-	return cmd
 }
 
 // run runs the server until ctx ends.
@@ -77,6 +82,11 @@ func (f *serverFlags) run(ctx context.Context, s cli.Streams) error {
 	config, err := f.config(s)
 	if err != nil {
 		return err
+	}
+	if config.AgentDir == "" {
+		if config.AgentDir, err = agentdir.Find(ctx, s.Err); err != nil {
+			return err
+		}
 	}
 	config.Admin = func(c server.Credentials) error {
 		return saveAdmin(filepath.Join(f.data, "admin"), f.clusterName, net.JoinHostPort(f.advertise, port(f.ports.API)), c, s)
@@ -108,7 +118,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.StringVar(&f.clusterName, "cluster", "provisionr", "name of a new cluster")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage+"; give it to all members")
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of a new cluster's default zone")
-	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: this program's directory)")
+	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: those installed with this program)")
 	flags.BoolVar(&f.local, "local", false, "boot machines of the provider local on this host (root)")
 	flags.StringVar(&f.cidr, "local-cidr", "10.213.0.0/24", "network of the provider local")
 	flags.StringVar(&f.cache, "cache", "/var/cache/provisionr", "cache of images, root file systems and packages of providers on this host")
@@ -186,13 +196,6 @@ func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
 				WithHint("give for example 10.213.0.0/24")
 		}
 		c.Local = &server.Local{CIDR: cidr}
-	}
-	if c.AgentDir == "" {
-		self, err := os.Executable()
-		if err != nil {
-			return c, errs.New(errs.Internal, "cannot find this program's folder: %w", err)
-		}
-		c.AgentDir = filepath.Dir(self)
 	}
 	return c, nil
 }

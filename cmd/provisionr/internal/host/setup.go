@@ -1,0 +1,205 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/server"
+)
+
+// The files of the packaged service. See packaging/.
+const (
+	serviceUnit  = "provisionr.service"
+	settingsFile = "/etc/default/provisionr"
+	rootDropIn   = "/usr/share/provisionr/root.conf"
+	rootLink     = "/etc/systemd/system/provisionr.service.d/root.conf"
+)
+
+// setupTimeout allows for building a root file system on a slow host.
+const setupTimeout = 30 * time.Minute
+
+// ownSettings matches the lines of settingsFile that setup writes.
+var ownSettings = regexp.MustCompile(`(?m)^PROVISIONR_(FLAGS|JOIN_TOKEN)=.*\n?`)
+
+func newSetup(s cli.Streams) *cobra.Command {
+	f := &serverFlags{}
+	cmd := f.register(&cobra.Command{
+		Use:   "setup",
+		Short: "Configure and start the packaged server as a systemd service",
+		Long: `Configure, enable and start the service of the package provisionr, and wait until it serves.
+
+This creates a cluster and makes it your current context, unless you pass --join and --join-address.
+The flags are saved in /etc/default/provisionr. To change them later, edit that file and run
+"systemctl restart provisionr".
+
+The service runs as the user provisionr, or as root with --local.`,
+		Example: `  provisionr server setup --advertise s1.example.com
+  provisionr server setup --advertise s2.example.com --join TOKEN --join-address s1.example.com:7443`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.setup(cmd.Context(), cmd.LocalFlags(), s) },
+	})
+	f.registerJoin(cmd)
+	cmd.Flag("name").Usage = "name of this member, a DNS label (default: the host's name)"
+	cmd.Flag("advertise").Usage = "host name or address by which everybody reaches this member (default: the host's first IPv4 address)"
+	cmd.Flag("data").Hidden = true
+	return cmd
+}
+
+func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s cli.Streams) error {
+	if !anyFile(rootDropIn) {
+		return errs.New(errs.Unsupported, "cannot set up the service: the package provisionr is not installed").
+			WithHint("install it, or run a server with `provisionr cluster init`")
+	}
+	if os.Geteuid() != 0 {
+		return errs.New(errs.Denied, "cannot set up the service without root").WithHint("repeat the command with sudo")
+	}
+	old, err := os.ReadFile(settingsFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errs.New(errs.Internal, "cannot read the service's settings: %w", err)
+	}
+	if err := f.checkSetup(flags, s); err != nil {
+		return err
+	}
+	settings, err := f.settings(flags, string(old))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.chooseUser(), pki.WriteFile(settingsFile, []byte(settings))); err != nil {
+		return errs.New(errs.Internal, "cannot configure the service: %w", err)
+	}
+	if f.joined() {
+		fmt.Fprintf(s.Out, "%s already belongs to a cluster, and the server stays in that one\n", f.data)
+	}
+	fmt.Fprintf(s.Out, "starting server %s at %s; `journalctl -fu provisionr` shows the progress\n", f.name, f.advertise)
+	if err := f.startService(ctx); err != nil {
+		return err
+	}
+	api := net.JoinHostPort(f.advertise, port(f.ports.API))
+	fmt.Fprintf(s.Out, "server %s serves: console https://%s/, settings in %s\n", f.name, api, settingsFile)
+	if admin := filepath.Join(f.data, "admin"); anyFile(admin) {
+		useAdmin(admin, f.clusterName, api, s)
+	}
+	return nil
+}
+
+// checkSetup fills in the name and address, and refuses what would fail or do harm. A setup that failed may be repeated.
+func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s cli.Streams) error {
+	if f.name == "" {
+		host, _ := os.Hostname() // An empty name is refused below.
+		f.name, _, _ = strings.Cut(strings.ToLower(host), ".")
+	}
+	if f.advertise == "" {
+		f.advertise = firstAddress()
+	}
+	switch {
+	case flags.Changed("data"):
+		return errs.New(errs.Invalid, "--data: the service keeps its data in %s", flags.Lookup("data").DefValue).WithHint("mount your disk there")
+	case !f.local && (anyFile(server.LocalDir(f.data)+"/machines/*") || anyFile(server.QemuDir(f.data)+"/*")):
+		// systemd would give all files of those machines to the service's user.
+		return errs.New(errs.Conflict, "cannot set up the service: %s holds machines, which need root", f.data).WithHint("pass --local")
+	case anyFile(f.readyFile()) || f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil:
+		return errs.New(errs.Conflict, "cannot set up the service: a server already uses %s", f.data).
+			WithHint("edit %s and run `systemctl restart provisionr`; `provisionr server admin` issues credentials", settingsFile)
+	case f.name == "" || f.advertise == "":
+		return errs.New(errs.Invalid, "cannot find this host's name or address").WithHint("pass --name and --advertise")
+	case (f.token() == "") != (f.joinAddress == ""):
+		return errs.New(errs.Invalid, "cannot join without both --join and --join-address").WithHint("create a token with `provisionr cluster join-token`")
+	}
+	_, err := f.config(s)
+	return err
+}
+
+func anyFile(pattern string) bool {
+	matches, _ := filepath.Glob(pattern) // The patterns are valid.
+	return len(matches) > 0
+}
+
+func firstAddress() string {
+	addresses, _ := net.InterfaceAddrs() // The caller handles an empty result.
+	for _, address := range addresses {
+		if n, ok := address.(*net.IPNet); ok && n.IP.To4() != nil && n.IP.IsGlobalUnicast() {
+			return n.IP.String()
+		}
+	}
+	return ""
+}
+
+// settings returns the new content of settingsFile. The administrator's own lines, such as cloud credentials, are kept.
+func (f *serverFlags) settings(flags *pflag.FlagSet, old string) (string, error) {
+	words := []string{"--name=" + f.name, "--advertise=" + f.advertise}
+	flags.VisitAll(func(flag *pflag.Flag) {
+		if !flag.Changed || flag.Name == "name" || flag.Name == "advertise" || flag.Name == "join" {
+			return
+		}
+		values := []string{flag.Value.String()}
+		if list, ok := flag.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		} else if flag.Value.Type() == "stringToString" {
+			values[0] = strings.Trim(values[0], "[]")
+		}
+		for _, value := range values {
+			words = append(words, "--"+flag.Name+"="+value)
+		}
+	})
+	for _, word := range append(words, "--join="+f.token()) {
+		if name, value, _ := strings.Cut(word, "="); strings.ContainsAny(value, " \t\r\n\"'\\") {
+			return "", errs.New(errs.Invalid, "%s: cannot save a value with spaces, quotes or backslashes", name).WithHint("add it to %s afterwards", settingsFile)
+		}
+	}
+	token := "PROVISIONR_JOIN_TOKEN='" + f.token() + "'\n"
+	if f.joinAddress == "" {
+		words, token = append(words, "--bootstrap"), ""
+	}
+	return "PROVISIONR_FLAGS='" + strings.Join(words, " ") + "'\n" + token + ownSettings.ReplaceAllString(old, ""), nil
+}
+
+// chooseUser makes the service run as root if it boots machines on this host.
+func (f *serverFlags) chooseUser() error {
+	switch target, _ := os.Readlink(rootLink); {
+	case f.local == (target == rootDropIn):
+		return nil
+	case !f.local:
+		return os.Remove(rootLink)
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(rootLink), 0o755), os.Symlink(rootDropIn, rootLink))
+}
+
+// startService starts the service and waits until it serves. One that fails is disabled, so that it does not restart for ever.
+func (f *serverFlags) startService(ctx context.Context) error {
+	for _, args := range [][]string{{"daemon-reload"}, {"enable", serviceUnit}, {"restart", serviceUnit}} {
+		if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
+			return errs.New(errs.Unavailable, "cannot run systemctl %s: %w: %s", strings.Join(args, " "), err, out)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	for tick := time.Tick(time.Second); exec.Command("systemctl", "is-active", serviceUnit).Run() == nil; {
+		if anyFile(f.readyFile()) {
+			return nil
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return errs.New(errs.Timeout, "stopped waiting: the service continues to start").WithHint("once it serves, `provisionr server admin` issues credentials")
+		}
+	}
+	// Both commands only add to the report of a failure.
+	_ = exec.CommandContext(ctx, "systemctl", "disable", "--now", serviceUnit).Run()
+	log, _ := exec.CommandContext(ctx, "journalctl", "--identifier=provisionr", "--lines=10", "--output=cat").Output()
+	return errs.New(errs.Unavailable, "the service failed to start:\n%s", log).WithHint("correct the cause and repeat the command")
+}

@@ -1,0 +1,21 @@
+//go:build !linux || noserver
+
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+func run(s cli.Streams, args []string) int {
+	server := &cobra.Command{
+		Use: "server", Aliases: []string{"dev"}, Hidden: true, DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return errs.New(errs.Unsupported, "cannot run a server: this build has only the command line").
+				WithHint("install the package provisionr on a Linux host, then connect with `provisionr context add`")
+		},
+	}
+	return cli.Main(cli.New(s, server), s, args)
+}
