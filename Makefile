@@ -60,6 +60,17 @@ PLUGINS ?= $(HOME)/.terraform.d/plugins
 tofu-provider: ## Build the provider for OpenTofu and Terraform, into PLUGINS (default: ~/.terraform.d/plugins)
 	@cd terraform && $(GOBUILD) -o $(abspath $(PLUGINS))/provisionr.internal/provisionr/provisionr/0.1.0/$$(go env GOOS)_$(GOARCH)/terraform-provider-provisionr
 
+.PHONY: cli
+cli: ## Build the command line without the server, into bin/
+	@$(GOBUILD) -tags noserver -o $(BIN)/provisionr ./cmd/provisionr
+
+TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+DIST    ?= dist
+
+.PHONY: release
+release: ## Build archives, Debian and RPM packages, SBOMs and checksums for TARGETS, into dist/
+	@tools/release/run $(DIST) $(VERSION) $(TARGETS)
+
 .PHONY: demo
 demo: prerequisites build ## Boot a proven three-machine ZooKeeper pool on this host
 	@tools/demo up
@@ -216,4 +227,4 @@ fuzz: ## Fuzz every parser of outside bytes for FUZZTIME each (default 30s)
 
 .PHONY: clean
 clean: ## Remove what was built
-	rm -rf $(BIN)
+	rm -rf $(BIN) dist

@@ -1,0 +1,12 @@
+name: provisionr-cli
+description: |
+  Command line for Provisionr clusters
+  This package has no server. The package provisionr has both.
+conflicts: [provisionr]
+contents:
+  - {src: cli/provisionr, dst: /usr/bin/provisionr}
+  - {src: share, dst: /usr/share, type: tree}
+  - {src: LICENSE, dst: /usr/share/doc/provisionr-cli/copyright}
+overrides:
+  deb:
+    recommends: [openssh-client]
