@@ -5,6 +5,7 @@ package e2e
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,6 +38,7 @@ type dev struct {
 	disk   string // of the data directory
 	port   int
 	system system // of its machines, where it is not the one that manifests say
+	server string // its program; default: the checkout's
 	args   []string
 	cmd    *exec.Cmd
 	exited chan error
@@ -85,7 +87,7 @@ func (d *dev) start() {
 		d.t.Fatal(err)
 	}
 	defer log.Close()
-	d.cmd = exec.Command(binary("provisionr"), d.args...)
+	d.cmd = exec.Command(cmp.Or(d.server, binary("provisionr")), d.args...)
 	d.cmd.Env = d.env()
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

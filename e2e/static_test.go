@@ -53,15 +53,24 @@ type bare struct {
 	p       *local.Provider
 	id      string
 	address string
+	request *provisionrv1.LaunchRequest
 }
 
 func newBare(t *testing.T, id, cidr, gateway, address string) *bare {
+	t.Helper()
+	b := prepareBare(t, "t-bare", id, cidr, gateway, address)
+	b.boot(t, "#cloud-config\nlocale: false\n")
+	return b
+}
+
+// prepareBare creates the network of a machine that is not booted yet. Parallel tests need different owners.
+func prepareBare(t *testing.T, owner, id, cidr, gateway, address string) *bare {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "provisionr-bare-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := local.New(local.Config{ClusterID: "t-bare", DataDir: filepath.Join(dir, "local"), Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	p, err := local.New(local.Config{ClusterID: owner, DataDir: filepath.Join(dir, "local"), Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,18 +99,18 @@ func newBare(t *testing.T, id, cidr, gateway, address string) *bare {
 		}
 	})
 	t.Cleanup(func() { cancel(); running.Wait() })
-	_, err = p.Launch(t.Context(), provider.LaunchRequest{
-		UserData: []byte("#cloud-config\nlocale: false\n"),
-		Request: &provisionrv1.LaunchRequest{
-			MachineId: id, ClusterId: "t-bare", ClusterName: "bare", Attempt: 1, Pool: "old", Slot: "old-1", Fqdn: "old-1.example.internal",
-			Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Network: "rack", Address: address, PrefixLength: 24,
-			Gateway: gateway, DnsServers: network.GetDnsServers(), HttpProxy: network.GetHttpProxy(),
-		},
-	})
-	if err != nil {
+	return &bare{p, id, address, &provisionrv1.LaunchRequest{
+		MachineId: id, ClusterId: owner, ClusterName: "bare", Attempt: 1, Pool: "old", Slot: "old-1", Fqdn: "old-1.example.internal",
+		Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Network: "rack", Address: address, PrefixLength: 24,
+		Gateway: gateway, DnsServers: network.GetDnsServers(), HttpProxy: network.GetHttpProxy(),
+	}}
+}
+
+func (b *bare) boot(t *testing.T, userData string) {
+	t.Helper()
+	if _, err := b.p.Launch(t.Context(), provider.LaunchRequest{UserData: []byte(userData), Request: b.request}); err != nil {
 		t.Fatal(err)
 	}
-	return &bare{p, id, address}
 }
 
 // sh runs a line in the machine.

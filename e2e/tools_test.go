@@ -1,0 +1,158 @@
+//go:build machine
+
+package e2e
+
+import (
+	"archive/zip"
+	"bufio"
+	"context"
+	"io/fs"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+const ownPlatform = `
+apiVersion: provisionr/v1
+kind: Provider
+metadata: {name: metal}
+spec: {static: {}}
+---
+apiVersion: provisionr/v1
+kind: Network
+metadata: {name: rack}
+spec: {provider: metal, cidr: 10.222.83.0/24, gateway: 10.222.83.1, ntpServers: [10.222.83.1], httpProxy: "http://10.222.83.1:3142"}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web, labels: {env: prod}}
+spec:
+  size: 1
+  provider: metal
+  network: rack
+  os: {distribution: debian, release: "12"}
+  users: [{name: ops, admin: true}]
+  files: [{path: /etc/app.conf, content: "password = hunter2\n"}]
+`
+
+// script runs shell lines in a new directory, with the conventions of the manual. $REPO is the checkout and $DATA the data directory.
+func (d *dev) script(t *testing.T, lines string) {
+	dir, paths := t.TempDir(), strings.NewReplacer("$REPO", repo, "$DATA", d.data())
+	for line := range strings.Lines(strings.TrimSpace(lines)) {
+		d.runLine(t, dir, paths.Replace(strings.TrimSpace(line))+"\n")
+	}
+}
+
+// TestTools boots a machine with the output of `machine userdata`, then uses it with cloud-init, OpenSSH, Ansible and the CLI.
+func TestTools(t *testing.T) {
+	t.Parallel()
+	b := prepareBare(t, "t-tools", "m-toolsaaaaaaaaaaa", "10.222.83.0/24", "10.222.83.1", "10.222.83.20")
+	d := startDev(t, "10.222.1.0/24", 28343, "--no-local", "--network-host", "rack=10.222.83.1", "--dns-port", "28353")
+	d.pv("apply", "-f", d.manifest(ownPlatform), "--yes", "--no-wait")
+	d.pv("wait", "machine/web-1", "--for", "status.launch.attempt=1", "--timeout", "5m")
+	b.boot(t, d.pv("machine", "userdata", "web-1", "--address", b.address))
+	d.pv("wait", "pool/web", "--timeout", "8m")
+
+	t.Run("cloud-init", func(t *testing.T) {
+		d.script(t, `
+			provisionr machine userdata web-1 >user-data
+			grep -c REDACTED user-data # prints "2"
+			provisionr cp user-data web-1:/root
+			provisionr exec web-1 cloud-init schema --config-file /root/user-data # prints "Valid"`)
+	})
+	t.Run("cp", func(t *testing.T) {
+		d.script(t, `
+			seq 400000 >big && chmod 700 big && touch empty
+			provisionr cp big 'pool/web:/root/a b' && provisionr cp 'web-1:/root/a b' . && cmp big 'a b' && test -x 'a b'
+			provisionr cp empty web-1:/nowhere/x # exits with 1 and prints "does not exist"
+			provisionr cp web-1:/etc big # exits with 1 and prints "not a regular file"
+			provisionr exec web-1 -- sh -c 'ls -d /var/tmp/provisionr-cli-*' # exits with 2`)
+	})
+	t.Run("OpenSSH", func(t *testing.T) {
+		d.script(t, `
+			{ provisionr ssh setup; echo BatchMode yes; } >config && ln -s "$(dirname "$PROVISIONR_CONFIG")"/ssh/* files
+			scp -F config config web-1.provisionr.internal:
+			rm files/hosts files/*-cert.pub && sed -i 's/-lt [0-9]*/-lt 0/' files/refresh
+			ssh -F config web-1.provisionr.internal 'id; ls config' # renews what is outdated, and prints "(ops)"
+			: >files/refresh; : >files/known_hosts
+			ssh -F config web-1.provisionr.internal true # exits with 255 and prints "Host key verification failed"`)
+	})
+	t.Run("Ansible", func(t *testing.T) {
+		const env = "LC_ALL=C.UTF-8 ANSIBLE_HOME=$PWD ANSIBLE_SSH_ARGS=-C ANSIBLE_PIPELINING=1 ANSIBLE_TIMEOUT=120 ANSIBLE_INVENTORY=$REPO/examples/ansible/inventory "
+		d.script(t, env+`ansible label_env_prod -m ping # prints "pong"
+			`+env+`ansible-playbook $REPO/examples/ansible/motd.yml
+			provisionr exec web-1 cat /etc/motd # prints "Machine 1 of pool web"`)
+	})
+	t.Run("contexts", func(t *testing.T) {
+		d.script(t, `
+			provisionr token create second >secret
+			provisionr context add second --server 127.0.0.1:28343 --ca $DATA/admin/ca.pem --token-file secret
+			provisionr --context second get pools -o name # prints "pool/web"
+			provisionr context add second --token-file secret # exits with 1 and prints "in use"`)
+	})
+	t.Run("manual", func(t *testing.T) {
+		d.followPage(t, "cli.md", strings.NewReplacer())
+		d.followPage(t, "integrations.md", strings.NewReplacer("s1.example.com:7443", "127.0.0.1:28343", "ca.pem", d.data()+"/admin/ca.pem"))
+	})
+	t.Run("support", func(t *testing.T) { d.redactedBundle(t) })
+	t.Run("watch and wait", func(t *testing.T) { d.watchDeletion(t) })
+}
+
+func (d *dev) redactedBundle(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "support.zip")
+	d.pv("support", path)
+	bundle, err := zip.OpenReader(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bundle.Close()
+	var all string
+	for _, f := range bundle.File {
+		text, err := fs.ReadFile(bundle, f.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all += string(text)
+	}
+	if strings.Contains(all, "hunter2") || strings.Contains(all, ".yaml is missing") || !strings.Contains(all, "/etc/app.conf") || !strings.Contains(all, "MachineReady") {
+		t.Errorf("the bundle has\n%s", all)
+	}
+}
+
+// watchDeletion follows web-1 while it is deleted and its slot is filled again.
+func (d *dev) watchDeletion(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
+	watch := exec.CommandContext(ctx, binary("provisionr"), "get", "machines", "-l", "env=prod", "--watch")
+	watch.Env, watch.Stderr = d.env(), t.Output()
+	out, err := watch.StdoutPipe()
+	if err == nil {
+		err = watch.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { cancel(); _ = watch.Wait() }()
+	lines := bufio.NewScanner(out)
+	expect := func(event string) {
+		for lines.Scan() {
+			if t.Log(lines.Text()); strings.HasPrefix(lines.Text(), event) {
+				return
+			}
+		}
+		t.Fatalf("the watch ended before a machine was %s", event)
+	}
+	expect("added")
+	id := d.machines("web")[0].Metadata.Name
+	d.script(t, `
+		provisionr wait machine web-1 --for deleted --timeout 1s # exits with 1 and prints "still waiting for"
+		provisionr wait machines --for status.phase=redy # exits with 1
+		test -z "$(provisionr get machines -l env=test -o name)"
+		provisionr delete machine web-1
+		provisionr wait machine `+id+` --for deleted
+		provisionr wait machine web-1 --for status.launch.attempt=1
+		provisionr why web-1 # prints "previous machine `+id+`: web-1 is being deleted"`)
+	expect("removed")
+}
