@@ -5,6 +5,8 @@ import { createServer } from "node:http";
 import Provider from "oidc-provider";
 
 const server = createServer().listen(0, "127.0.0.1");
+// Closing an idle connection could race with a client that reuses it.
+server.keepAliveTimeout = 0;
 await once(server, "listening");
 const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
 const url = `http://127.0.0.1:${port}`;
