@@ -163,6 +163,7 @@ func TestOpenAPIDescribesWhatTheServerDoes(t *testing.T) {
 
 func TestOpenAPIIsEnoughForAPythonClient(t *testing.T) {
 	s := newSandbox(t)
+	s.conditional = true
 	_, document := s.request(s.web(nil), http.MethodGet, "/openapi.yaml", "")
 	s.ok(os.WriteFile(filepath.Join(s.dir, "openapi.yaml"), document, 0o600))
 	s.run("openapi-spec-validator openapi.yaml")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"time"
 
@@ -27,7 +28,7 @@ const (
 	keepAliveEvery = 15 * time.Second
 )
 
-// watchSSE serves Watch as server-sent events. Only bookmarks have an ID, so a client that reconnects repeats an unfinished batch.
+// watchSSE serves Watch as server-sent events. Only bookmarks advance the ID, so a client that reconnects repeats an unfinished batch.
 func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) error {
 	req := &provisionrv1.WatchRequest{}
 	last, err := readSSERequest(r, req)
@@ -41,6 +42,7 @@ func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	if err != nil {
 		return err
 	}
+	listing := req.Index == 0
 	return serveSSE(w, stream, func() (string, error) {
 		m, err := stream.Recv()
 		switch {
@@ -49,7 +51,11 @@ func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 		case m.GetRelist():
 			// With this ID, a browser that reconnects starts again with all objects.
 			return sseMessage(&provisionrv1.Version{}, m)
+		case listing && m.GetBookmark() == nil:
+			// No watch can resume from this ID, so a client that has only a part of the initial list is told to relist.
+			return sseMessage(&provisionrv1.Version{Index: math.MaxUint64}, m)
 		}
+		listing = false
 		return sseMessage(m.GetBookmark(), m)
 	})
 }

@@ -98,6 +98,13 @@ func TestWatchOfAnotherHistoryStartsOver(t *testing.T) {
 	}
 }
 
+func TestWatchThatBreaksInItsInitialListStartsOver(t *testing.T) {
+	c := newRESTCaller(t)
+	watch := c.listen("/v1/watch?kinds=zones", "")
+	watch.read(&provisionrv1.WatchResponse{})
+	c.listen("/v1/watch?kinds=zones", watch.id).batch("relist")
+}
+
 func TestEventsResumeWithinOneLogEntry(t *testing.T) {
 	c := newRESTCaller(t)
 	_, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Apply(t.Context(), &provisionrv1.ApplyRequest{

@@ -2,6 +2,7 @@ package apidocs
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
@@ -15,6 +16,7 @@ type document struct {
 	Paths      map[string]map[string]operation
 	Components struct {
 		Parameters map[string]parameter
+		Examples   map[string]struct{ Value any }
 		Schemas    map[string]*schema
 	}
 }
@@ -73,6 +75,16 @@ func (d *document) Resolve(p parameter) parameter {
 		return d.Components.Parameters[path.Base(p.Ref)]
 	}
 	return p
+}
+
+// Example returns a request body for an operation, or "".
+func (d *document) Example(id string) (string, error) {
+	example, ok := d.Components.Examples[id]
+	if !ok {
+		return "", nil
+	}
+	body, err := json.Marshal(example.Value)
+	return string(body), err
 }
 
 // TypeName describes a plain value, leaving out that it may be null.

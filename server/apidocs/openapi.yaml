@@ -47,6 +47,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/Apply'
             schema:
               $ref: '#/components/schemas/ApplyBody'
           application/yaml:
@@ -953,6 +956,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/Exec'
             schema:
               $ref: '#/components/schemas/ExecBody'
         required: true
@@ -1119,6 +1125,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/Plan'
             schema:
               $ref: '#/components/schemas/PlanBody'
           application/yaml:
@@ -1146,6 +1155,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/PlanMachines'
             schema:
               $ref: '#/components/schemas/PlanMachinesBody'
           application/yaml:
@@ -1323,6 +1335,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/ScalePool'
             schema:
               $ref: '#/components/schemas/ScalePoolBody'
         required: false
@@ -1924,6 +1939,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/UndoRollout'
             schema:
               $ref: '#/components/schemas/UndoRolloutBody'
         required: false
@@ -2170,6 +2188,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/SetLogLevel'
             schema:
               $ref: '#/components/schemas/SetLogLevelBody'
         required: false
@@ -2877,6 +2898,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/AnswerApproval'
             schema:
               $ref: '#/components/schemas/AnswerApprovalBody'
         required: false
@@ -3322,6 +3346,9 @@ paths:
       requestBody:
         content:
           application/json:
+            examples:
+              typical:
+                $ref: '#/components/examples/PutRecord'
             schema:
               $ref: '#/components/schemas/PutRecordBody'
         required: false
@@ -3340,6 +3367,62 @@ paths:
         - Infra
       x-role: admin
 components:
+  examples:
+    AnswerApproval:
+      value:
+        approve: true
+    Apply:
+      value:
+        objects:
+          - pool:
+              metadata:
+                name: web
+              spec:
+                os:
+                  distribution: debian
+                  release: "12"
+                size: 3
+    Exec:
+      value:
+        command:
+          - uptime
+        selector: pool/web
+    Plan:
+      value:
+        objects:
+          - pool:
+              metadata:
+                name: web
+              spec:
+                os:
+                  distribution: debian
+                  release: "12"
+                size: 3
+    PlanMachines:
+      value:
+        objects:
+          - pool:
+              metadata:
+                name: web
+              spec:
+                os:
+                  distribution: debian
+                  release: "12"
+                size: 3
+    PutRecord:
+      value:
+        addresses:
+          - 192.0.2.7
+    ScalePool:
+      value:
+        size: 3
+    SetLogLevel:
+      value:
+        level: debug
+    UndoRollout:
+      value:
+        dryRun: true
+        to: "1"
   parameters:
     IdempotencyKey:
       description: Repeating the request with the same key has no further effect. At most 64 ASCII characters.

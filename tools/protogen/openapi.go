@@ -205,7 +205,11 @@ func (doc *openAPI) requestBody(request protoreflect.MessageDescriptor, r route)
 	}
 	schema := doc.message(body, inBody, func(f protoreflect.FieldDescriptor) bool { return !r.sets(prefix + string(f.Name())) })
 	doc.Components["schemas"][r.id+"Body"] = schema
-	content := object{"application/json": object{"schema": ref("schemas", r.id+"Body")}}
+	media := object{"schema": ref("schemas", r.id+"Body")}
+	if doc.Components["examples"][r.id] != nil {
+		media["examples"] = object{"typical": ref("examples", r.id)}
+	}
+	content := object{"application/json": media}
 	if request.Fields().ByName("objects") != nil {
 		content["application/yaml"] = object{"schema": object{"description": "A manifest, as for `provisionr apply -f`."}}
 	}

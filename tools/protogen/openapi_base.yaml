@@ -38,6 +38,18 @@ components:
       in: query
       description: How long to wait for the pools to be ready, such as 10m. The same as wait in a JSON body.
       schema: {type: string}
+  # Request bodies, by operation.
+  examples:
+    Apply: &pool
+      value: {objects: [{pool: {metadata: {name: web}, spec: {size: 3, os: {distribution: debian, release: "12"}}}}]}
+    Plan: *pool
+    PlanMachines: *pool
+    AnswerApproval: {value: {approve: true}}
+    Exec: {value: {selector: pool/web, command: [uptime]}}
+    PutRecord: {value: {addresses: [192.0.2.7]}}
+    ScalePool: {value: {size: 3}}
+    SetLogLevel: {value: {level: debug}}
+    UndoRollout: {value: {to: "1", dryRun: true}}
   responses:
     Problem:
       description: The call failed. The type is application/json if the client accepts only that.
