@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -15,8 +16,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
@@ -31,7 +34,7 @@ import (
 const (
 	// maxMessage bounds a response: a list of 10,000 machines is about 10 MiB.
 	maxMessage = 64 << 20
-	// A call is tried minAttempts times, or once per server if there are more. The pauses add up to an election.
+	// A call is tried minAttempts times, or once per channel if there are more. The pauses add up to an election.
 	minAttempts  = 5
 	firstBackoff = 200 * time.Millisecond
 	maxBackoff   = 2 * time.Second
@@ -39,8 +42,8 @@ const (
 
 // Conn is a grpc.ClientConnInterface to all servers of a cluster.
 type Conn struct {
-	// channels[i] tries every server, starting with server i. gRPC passes over servers that do not accept a connection; moving to
-	// the next channel passes over one that accepts it but cannot serve. A channel connects when it is first used.
+	// Within a channel, gRPC passes over servers that do not accept a connection. The first channel has all servers, and each
+	// further one leaves one out, to get away from a server that accepts connections but cannot serve. They connect when first used.
 	channels []*grpc.ClientConn
 	current  atomic.Int32
 }
@@ -60,10 +63,16 @@ func newConn(config Config) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{}
+	groups := [][]resolver.Endpoint{servers}
 	for i := range servers {
+		if others := slices.Concat(servers[i+1:], servers[:i]); len(others) > 0 {
+			groups = append(groups, others)
+		}
+	}
+	c := &Conn{}
+	for _, group := range groups {
 		names := manual.NewBuilderWithScheme("provisionr")
-		names.InitialState(resolver.State{Endpoints: slices.Concat(servers[i:], servers[:i])})
+		names.InitialState(resolver.State{Endpoints: group})
 		channel, err := grpc.NewClient("provisionr:///cluster", append(options, grpc.WithResolvers(names))...)
 		if err != nil {
 			return nil, errors.Join(errs.New(errs.Internal, "cannot connect: %w", err), c.Close())
@@ -128,11 +137,20 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 	if m, ok := req.(proto.Message); ok {
 		req = withIdempotencyKey(m)
 	}
+	// What a server answered explains more than a failure to reach another one.
+	var answered error
 	for attempt := 1; ; attempt++ {
+		var server peer.Peer
 		used := c.current.Load()
-		err := c.channels[used].Invoke(ctx, method, req, resp, options...)
-		if status.Code(err) != codes.Unavailable || attempt == max(minAttempts, len(c.channels)) {
+		err := c.channels[used].Invoke(ctx, method, req, resp, append(slices.Clip(options), grpc.Peer(&server))...)
+		if status.Code(err) != codes.Unavailable {
 			return errs.FromRPC(err)
+		}
+		if server.Addr != nil {
+			answered = err
+		}
+		if attempt == max(minAttempts, len(c.channels)) {
+			return errs.FromRPC(cmp.Or(answered, err))
 		}
 		if err := c.failOver(ctx, used, attempt); err != nil {
 			return err
@@ -142,7 +160,11 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 
 // NewStream starts a stream. One that breaks after it began is not repeated, except by [Client.Watch].
 func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	return c.channels[c.current.Load()].NewStream(ctx, desc, method, options...)
+	channel := c.channels[c.current.Load()]
+	if channel.GetState() != connectivity.Ready {
+		channel = c.channels[0]
+	}
+	return channel.NewStream(ctx, desc, method, options...)
 }
 
 // failOver leaves a channel that failed, unless another call already has, and pauses before the next attempt.
