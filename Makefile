@@ -58,7 +58,7 @@ PLUGINS ?= $(HOME)/.terraform.d/plugins
 
 .PHONY: tofu-provider
 tofu-provider: ## Build the provider for OpenTofu and Terraform, into PLUGINS (default: ~/.terraform.d/plugins)
-	@cd terraform && $(GOBUILD) -o $(abspath $(PLUGINS))/provisionr.internal/provisionr/provisionr/0.1.0/$$(go env GOOS)_$(GOARCH)/terraform-provider-provisionr
+	@cd client/terraform && $(GOBUILD) -o $(abspath $(PLUGINS))/provisionr.internal/provisionr/provisionr/0.1.0/$$(go env GOOS)_$(GOARCH)/terraform-provider-provisionr
 
 .PHONY: cli
 cli: ## Build the command line without the server, into bin/
@@ -149,7 +149,7 @@ test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and
 
 .PHONY: test-tofu
 test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
-	go test -C terraform ./...
+	go test -C client/terraform ./...
 	go test -count=1 -tags machine,long -timeout 40m -run TestOpenTofu ./e2e
 
 .PHONY: simulate

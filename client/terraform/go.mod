@@ -1,8 +1,8 @@
-module github.com/provisionr/provisionr/terraform
+module github.com/provisionr/provisionr/client/terraform
 
 go 1.26.0
 
-replace github.com/provisionr/provisionr => ../
+replace github.com/provisionr/provisionr => ../..
 
 require (
 	github.com/hashicorp/terraform-plugin-framework v1.19.0

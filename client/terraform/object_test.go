@@ -17,8 +17,8 @@ func TestExamplesSurviveAnImport(t *testing.T) {
 	resources := map[string]*object{
 		"Pool": &newPool().(*poolResource).object, "Network": newNetwork().(*object), "Zone": newZone().(*object), "Workflow": newWorkflow().(*object),
 	}
-	files, _ := filepath.Glob("../examples/*.yaml")
-	for _, file := range append(files, "../internal/spec/testdata/full.yaml") {
+	files, _ := filepath.Glob("../../examples/*.yaml")
+	for _, file := range append(files, "../../internal/spec/testdata/full.yaml") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
