@@ -119,7 +119,8 @@ type Agent struct {
 	outbox   *link.Outbox
 	tasks    *task.Tasks
 
-	settling settling
+	settling  settling
+	resources resourceLog
 
 	state   atomic.Pointer[desired.State]
 	lastRun atomic.Pointer[converge.Run]
@@ -352,6 +353,7 @@ func (a *Agent) reportFacts(anyway bool) {
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
 	a.status.recordRun(r)
+	a.resources.recordRun(r.Run)
 	a.reporter.done(r)
 	if len(r.Changes) > 0 || r.Run.Checked == len(r.Run.Outcomes) {
 		a.reportFacts(false)

@@ -50,6 +50,8 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if result, err = a.preview(ctx, kind.Preview); err == nil {
 			answer.Kind = &agentv1.Answer_Preview{Preview: result}
 		}
+	case *agentv1.Ask_ListResources:
+		answer.Kind = &agentv1.Answer_Resources{Resources: a.resources.list()}
 	case *agentv1.Ask_Upgrade:
 		if a.upgrader == nil {
 			err = errs.New(errs.Unsupported, "cannot upgrade the agent of this machine")

@@ -67,6 +67,7 @@ func (s *Server) serveNames(ctx context.Context, group *errgroup.Group, hosts []
 		group.Go(func() error { return run(ctx) })
 	}
 	group.Go(func() error { return s.zoneKeys.Follow(ctx, r.online) })
+	group.Go(func() error { return s.queries.follow(ctx, r.queries) })
 	group.Go(func() error { return r.known.follow(ctx, s.store) })
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -37,6 +38,11 @@ func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, 
 func (m membership) complete(status *provisionrv1.MemberStatus) {
 	_, machines := m.server.hub.Sessions()
 	status.Sessions = uint32(len(machines))
+	status.DnsQueries = m.server.queries.perMinute()
+	var disk unix.Statfs_t
+	if err := unix.Statfs(m.server.config.DataDir, &disk); err == nil {
+		status.DiskSizeBytes, status.DiskAvailableBytes = disk.Blocks*uint64(disk.Bsize), disk.Bavail*uint64(disk.Bsize)
+	}
 	if err := m.server.trail.Err(); err != nil {
 		status.AuditError = err.Error()
 	}

@@ -44,8 +44,9 @@ type Server struct {
 	// zoneKeys are the DNSSEC and TSIG keys of zones.
 	zoneKeys *zonekeys.Keeper
 	// names answers DNS.
-	names *resolution
-	conns *member.Conns
+	names   *resolution
+	queries queryHistory
+	conns   *member.Conns
 	// listener accepts the other members.
 	listener *member.Listener
 	node     *consensus.Node

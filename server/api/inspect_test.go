@@ -1,0 +1,49 @@
+package api
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestOnlyOperatorsReadTheDiffsOfResources(t *testing.T) {
+	c := newCluster(t)
+	c.commit(pool("web", 1))
+	c.running("web", 1)
+	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+		list := &agentv1.ResourceList{Resources: []*agentv1.ResourceChange{{Resource: "file//etc/motd", Diff: "-old"}}}
+		return &agentv1.Answer{Kind: &agentv1.Answer_Resources{Resources: list}}, nil
+	}
+	for role, want := range map[provisionrv1.Role]string{viewer: "", operator: "-old"} {
+		resp, err := provisionrv1.NewMachineServiceClient(c.as(role)).ListResources(t.Context(), &provisionrv1.GetMachineRequest{Name: "web-1"})
+		c.ok(err)
+		if len(resp.Resources) != 1 || resp.Resources[0].Diff != want {
+			t.Errorf("%s got %v", role, resp)
+		}
+	}
+}
+
+func TestMeasureClocksOmitsSilentMachines(t *testing.T) {
+	c := newCluster(t)
+	c.commit(pool("web", 2))
+	silent := c.running("web", 1)
+	c.running("web", 2)
+	c.agents.ask = func(_ context.Context, id string, _ *agentv1.Ask) (*agentv1.Answer, error) {
+		if id == silent {
+			return nil, errs.New(errs.Unavailable, "not connected")
+		}
+		ahead := &agentv1.Measurement{Time: timestamppb.New(time.Now().Add(time.Hour))}
+		return &agentv1.Answer{Kind: &agentv1.Answer_Measurement{Measurement: ahead}}, nil
+	}
+	resp, err := provisionrv1.NewPoolServiceClient(c.as(viewer)).MeasureClocks(t.Context(), &provisionrv1.MeasureClocksRequest{Pool: "web"})
+	c.ok(err)
+	if len(resp.Clocks) != 1 || resp.Clocks[0].Machine != "web-2" || resp.Clocks[0].Offset.AsDuration().Round(time.Hour) != time.Hour {
+		t.Errorf("got %v, want only web-2, an hour ahead", resp)
+	}
+}
