@@ -115,6 +115,9 @@ func (m *serverFlags) args() []string {
 	for network, host := range m.networkHosts {
 		args = append(args, "--network-host", network+"="+host)
 	}
+	if oidc := m.access.oidc; oidc.Issuer != "" {
+		args = append(args, "--oidc-issuer", oidc.Issuer, "--oidc-client-id", oidc.ClientID)
+	}
 	for _, target := range m.notify {
 		args = append(args, "--notify", target)
 	}

@@ -35,6 +35,7 @@ type devFlags struct {
 	noLocal                                   bool
 	networkHosts                              map[string]string
 	notify                                    []string
+	access                                    accessFlags
 }
 
 // NewDev returns the command `dev` with `dev down`.
@@ -64,6 +65,8 @@ The admin credentials become the current context. The file DATA/ready appears on
 	flags.BoolVar(&f.noLocal, "no-local", false, "boot no machines on this host: needs no root")
 	flags.StringToStringVar(&f.networkHosts, "network-host", nil, "NETWORK=ADDRESS of this host by which the machines of a network reach the servers")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage)
+	flags.StringVar(&f.access.oidc.Issuer, "oidc-issuer", "", "URL of the OpenID Connect issuer that people sign in with")
+	flags.StringVar(&f.access.oidc.ClientID, "oidc-client-id", "", "client ID registered with the issuer")
 	cmd.AddCommand(newDown(s))
 	return cmd
 }
@@ -162,7 +165,7 @@ func (f *devFlags) member(n int) *serverFlags {
 	m := &serverFlags{
 		// The first is firstServer.
 		name: "s" + strconv.Itoa(n), data: f.file("s" + strconv.Itoa(n)), advertise: "127.0.0.1",
-		clusterName: f.name, domain: f.domain, agentDir: f.agentDir, cidr: f.cidr, cache: f.cache,
+		clusterName: f.name, domain: f.domain, agentDir: f.agentDir, cidr: f.cidr, cache: f.cache, access: f.access,
 		listen: []string{"127.0.0.1"}, bootstrap: n == 1, local: n == 1 && !f.noLocal, networkHosts: map[string]string{}, notify: f.notify,
 		ports: server.Ports{
 			API: f.port + shift, Agent: f.port + shift + 1, Member: f.port + shift + 2, DNS: f.dnsPort + uint16(1000*(n-1)),
