@@ -108,9 +108,8 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		return err
 	}
 	sessions := signin.New(signin.Config{Door: door, Log: s.node, State: s.store.Read, OIDC: s.config.OIDC})
-	page, err := console.New()
-	if err != nil {
-		return err
+	page := func(conn grpc.ClientConnInterface) (http.Handler, error) {
+		return console.New(console.Config{API: conn, Door: door, Sessions: sessions, Logger: log})
 	}
 	bootHandler, err := s.bootHandler()
 	if err != nil {

@@ -163,8 +163,8 @@ type Config struct {
 	LogLevel *slog.LevelVar
 	// Boot serves /boot/. Default: not found.
 	Boot http.Handler
-	// Console serves all paths that are nothing else. Default: not found.
-	Console http.Handler
+	// Console returns the handler of all other paths. Its argument calls the API as the session in a call's context. Default: not found.
+	Console func(grpc.ClientConnInterface) (http.Handler, error)
 	// Version of this build.
 	Version string
 	Logger  *slog.Logger
@@ -203,8 +203,12 @@ func New(c Config) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
+	console, err := c.Console(loopback)
+	if err != nil {
+		return nil, err
+	}
 	a := &API{config: c, grpc: server}
-	a.handler = a.routes(gateway)
+	a.handler = a.routes(gateway, console)
 	return a, nil
 }
 
@@ -225,7 +229,7 @@ func (c *Config) setDefaults() {
 		c.Boot = http.NotFoundHandler()
 	}
 	if c.Console == nil {
-		c.Console = http.NotFoundHandler()
+		c.Console = func(grpc.ClientConnInterface) (http.Handler, error) { return http.NotFoundHandler(), nil }
 	}
 	if c.VpnNodes == nil {
 		c.VpnNodes = func(*state.Snapshot, string, string) []*agentv1.VpnNode { return nil }

@@ -227,7 +227,7 @@ func TestRandomBytes(t *testing.T) {
 func TestPagesWithoutCaller(t *testing.T) {
 	c := newCluster(t)
 	client := c.web(nil)
-	for path, want := range map[string]string{"/": "<!doctype html>", "/healthz": "ok", "/openapi.json": `"swagger"`,
+	for path, want := range map[string]string{"/healthz": "ok", "/openapi.json": `"swagger"`,
 		"/openapi.yaml": "openapi: 3.1", "/docs": "ScalePool"} {
 		if code, data := c.request(client, http.MethodGet, path, ""); code != http.StatusOK || !strings.Contains(string(data), want) {
 			t.Errorf("%s: %d %.80s", path, code, data)

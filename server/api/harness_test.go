@@ -29,7 +29,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/console"
 	"github.com/provisionr/provisionr/server/fsm"
 	"github.com/provisionr/provisionr/server/seal"
 	"github.com/provisionr/provisionr/server/state"
@@ -175,8 +174,6 @@ func newCluster(t *testing.T) *cluster {
 		Changed: func() <-chan struct{} { return c.store.Watch(state.TableUsers, state.TableRevocations) },
 	})
 	c.ok(err)
-	page, err := console.New()
-	c.ok(err)
 	api, err := New(Config{
 		Proposer: c, Syncer: c, State: c.store, Door: door, Authority: c.authority, Raft: c, Archive: c, Agents: &c.agents, Consoles: c,
 		Records:   func(*state.Snapshot) []*provisionrv1.Record { return nil },
@@ -185,7 +182,7 @@ func newCluster(t *testing.T) *cluster {
 		Seed:   func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
 		Future: c.future, Preview: preview, AgentProgram: agentProgram, MayReboot: c.mayReboot,
 		Fault:   func() error { return c.fault },
-		Console: page, Version: "v0", Logger: logger,
+		Version: "v0", Logger: logger,
 	})
 	c.ok(err)
 	config, err := pki.ServerTLS(pki.ServerConfig{

@@ -20,7 +20,7 @@ import (
 // Handler serves all of port 7443. Its connections must be TLS ones that ask for client certificates.
 func (a *API) Handler() http.Handler { return a.handler }
 
-func (a *API) routes(gateway http.Handler) http.Handler {
+func (a *API) routes(gateway, console http.Handler) http.Handler {
 	rest := a.config.Door.Handler(notCrossOrigin(gateway))
 	rpc := a.config.Door.Handler(a.grpc)
 	mux := http.NewServeMux()
@@ -35,7 +35,7 @@ func (a *API) routes(gateway http.Handler) http.Handler {
 	mux.HandleFunc("GET /healthz", a.health)
 	mux.HandleFunc("GET /openapi.json", openAPI)
 	apidocs.Register(mux)
-	mux.Handle("/", a.config.Console)
+	mux.Handle("/", console)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if a.config.RequestContext != nil {
 			r = r.WithContext(a.config.RequestContext(r))

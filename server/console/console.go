@@ -1,71 +1,108 @@
 package console
 
 import (
-	"crypto/sha256"
-	"embed"
-	"encoding/hex"
-	"io/fs"
+	"context"
+	"log/slog"
 	"net/http"
+	"strings"
+
+	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 )
 
-//go:embed assets
-var assets embed.FS
-
-// policy is the content security policy of every answer.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-
-// New returns the handler for the page at / and its parts below it.
-func New() (http.Handler, error) {
-	files := map[string]string{
-		"/": "index.html", "/app.js": "app.js", "/matrix.js": "matrix.js", "/style.css": "style.css",
-	}
-	types := map[string]string{
-		"/": "text/html; charset=utf-8", "/app.js": "text/javascript; charset=utf-8",
-		"/matrix.js": "text/javascript; charset=utf-8", "/style.css": "text/css; charset=utf-8",
-	}
-	mux := http.NewServeMux()
-	for path, name := range files {
-		data, err := fs.ReadFile(assets, "assets/"+name)
-		if err != nil {
-			return nil, errs.New(errs.Internal, "cannot load the console: %w", err)
-		}
-		pattern := "GET " + path
-		if path == "/" {
-			pattern += "{$}"
-		}
-		mux.Handle(pattern, part(data, types[path]))
-	}
-	return secured(mux), nil
+// Door authenticates callers and tells what they may do. [auth.Door] implements it.
+type Door interface {
+	Authenticate(r *http.Request) (*auth.Session, error)
+	AuthenticateToken(secret, remote string) (*auth.Session, error)
+	May(s *auth.Session, method, pool string) bool
 }
 
-// part serves one file, which a browser asks for again by its hash.
-func part(data []byte, contentType string) http.Handler {
-	sum := sha256.Sum256(data)
-	etag := `"` + hex.EncodeToString(sum[:8]) + `"`
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h := w.Header()
-		h.Set("ETag", etag)
-		h.Set("Cache-Control", "no-cache")
-		if r.Header.Get("If-None-Match") == etag {
-			w.WriteHeader(http.StatusNotModified)
-			return
-		}
-		h.Set("Content-Type", contentType)
-		// A failure to write means that the browser is gone.
-		_, _ = w.Write(data)
-	})
+// Sessions signs people in. Package signin implements it.
+type Sessions interface {
+	WithToken(ctx context.Context, token, remote string) (*provisionrv1.NewSession, error)
+	// Issuer returns the URL of the OpenID Connect issuer, or "" if there is none.
+	Issuer() string
+	Begin(ctx context.Context, redirectURL string) (authURL, attempt string, err error)
+	Finish(ctx context.Context, req *provisionrv1.FinishSignInRequest, remote string) (*provisionrv1.NewSession, error)
 }
 
+// Config of the console. All fields are required.
+type Config struct {
+	// API makes calls as the session that their context carries.
+	API      grpc.ClientConnInterface
+	Door     Door
+	Sessions Sessions
+	Logger   *slog.Logger
+}
+
+type console struct {
+	Config
+	views views
+
+	access    provisionrv1.AccessServiceClient
+	cluster   provisionrv1.ClusterServiceClient
+	events    provisionrv1.EventServiceClient
+	infra     provisionrv1.InfraServiceClient
+	machines  provisionrv1.MachineServiceClient
+	manifests provisionrv1.ManifestServiceClient
+	pools     provisionrv1.PoolServiceClient
+	rollouts  provisionrv1.RolloutServiceClient
+	vpns      provisionrv1.VpnServiceClient
+	workflows provisionrv1.WorkflowServiceClient
+}
+
+// New returns the handler of all pages.
+func New(config Config) (http.Handler, error) {
+	views, err := parseViews()
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot load the console's templates: %w", err)
+	}
+	c := &console{
+		Config: config, views: views,
+		access:    provisionrv1.NewAccessServiceClient(config.API),
+		cluster:   provisionrv1.NewClusterServiceClient(config.API),
+		events:    provisionrv1.NewEventServiceClient(config.API),
+		infra:     provisionrv1.NewInfraServiceClient(config.API),
+		machines:  provisionrv1.NewMachineServiceClient(config.API),
+		manifests: provisionrv1.NewManifestServiceClient(config.API),
+		pools:     provisionrv1.NewPoolServiceClient(config.API),
+		rollouts:  provisionrv1.NewRolloutServiceClient(config.API),
+		vpns:      provisionrv1.NewVpnServiceClient(config.API),
+		workflows: provisionrv1.NewWorkflowServiceClient(config.API),
+	}
+	return secured(http.NewCrossOriginProtection().Handler(c.routes())), nil
+}
+
+const (
+	policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
+		"base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+	// maxForm bounds a submitted form, in bytes. It fits a workflow's 32 parameters of 4 KiB in percent-encoding.
+	maxForm = 512 << 10
+)
+
+// secured sets the security headers and parses the form.
 func secured(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
-		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Strict-Transport-Security", "max-age=31536000")
+		h.Set("Cache-Control", "no-store")
+		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		if err := r.ParseForm(); err != nil {
+			http.Error(w, "cannot read the form: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		// Protocol buffers cannot carry invalid UTF-8.
+		for _, values := range r.Form {
+			for i, value := range values {
+				values[i] = strings.ToValidUTF8(value, "\uFFFD")
+			}
+		}
 		next.ServeHTTP(w, r)
 	})
 }

@@ -1,58 +1,140 @@
 package console
 
 import (
+	"maps"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
+	"net/url"
+	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func get(t *testing.T, path string, header ...string) *http.Response {
-	t.Helper()
-	h, err := New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := httptest.NewRequest(http.MethodGet, path, nil)
-	for i := 0; i+1 < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	return w.Result()
-}
-
-func TestPartsAreServed(t *testing.T) {
-	for path, contentType := range map[string]string{
-		"/": "text/html", "/app.js": "text/javascript", "/matrix.js": "text/javascript", "/style.css": "text/css",
-	} {
-		r := get(t, path)
-		if r.StatusCode != http.StatusOK || !strings.HasPrefix(r.Header.Get("Content-Type"), contentType) {
-			t.Errorf("%s: %s, %s", path, r.Status, r.Header.Get("Content-Type"))
-		}
-		if r.Header.Get("Content-Security-Policy") != policy {
-			t.Errorf("%s: no content security policy", path)
-		}
-		if again := get(t, path, "If-None-Match", r.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
-			t.Errorf("%s: asked again: %s", path, again.Status)
+func TestEveryPageEscapesTextAndChangesNothing(t *testing.T) {
+	f := newFixture(t)
+	for _, pattern := range slices.AppendSeq(slices.Collect(maps.Keys(pages())), maps.Keys(actions())) {
+		for _, query := range []string{"", "?review&size=3&q=" + url.QueryEscape(markup+"?")} {
+			w := f.send("GET", targetOf(pattern)+query)
+			if unescaped := strings.Contains(w.Body.String(), "<evil"); w.Code != http.StatusOK || unescaped {
+				t.Errorf("%s%s: status %d, unescaped markup: %t", pattern, query, w.Code, unescaped)
+			}
 		}
 	}
-	if r := get(t, "/assets/app.js"); r.StatusCode != http.StatusNotFound || r.Header.Get("Content-Security-Policy") == "" {
-		t.Errorf("unknown path: %s", r.Status)
+	if f.writes != nil {
+		t.Errorf("GET requests called %v", f.writes)
 	}
 }
 
-// The policy forbids what would break silently in a browser: inline code and assets from elsewhere.
-func TestPageObeysItsPolicy(t *testing.T) {
-	forbidden := regexp.MustCompile(`(?i)<script>|<style|\sstyle=|\son[a-z]+=|https?://|innerHTML|insertAdjacentHTML|eval\(|document\.write`)
-	for _, name := range []string{"index.html", "app.js", "matrix.js", "style.css"} {
-		data, err := assets.ReadFile("assets/" + name)
-		if err != nil {
-			t.Fatal(err)
+func TestEveryPageShowsEmptyLists(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if m := resp.(proto.Message); strings.HasSuffix(string(proto.MessageName(m)), "Response") {
+			proto.Reset(m)
 		}
-		if at := forbidden.FindString(string(data)); at != "" {
-			t.Errorf("%s contains %q", name, at)
+		return nil
+	}
+	for pattern := range pages() {
+		if w := f.send("GET", targetOf(pattern)); w.Code != http.StatusOK {
+			t.Errorf("%s: status %d", pattern, w.Code)
 		}
+	}
+	expect(t, f.send("GET", "/"), http.StatusOK, "provisionr apply -f")
+}
+
+func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {
+	f := newFixture(t)
+	for pattern := range actions() {
+		expect(t, f.send("POST", targetOf(pattern), "Sec-Fetch-Site", "same-site"), http.StatusForbidden, "cross-origin")
+		expect(t, f.send("POST", targetOf(pattern), "Cookie", ""), http.StatusUnauthorized, "Sign in")
+	}
+	if f.writes != nil {
+		t.Errorf("refused requests called %v", f.writes)
+	}
+}
+
+func TestStaleOrIncompleteFormsChangeNothing(t *testing.T) {
+	f := newFixture(t)
+	expect(t, f.send("POST", "/pools/web/scale?from=2&size="), http.StatusBadRequest, "size must be")
+	expect(t, f.send("POST", "/pools/web/scale?from=2&size=4294967296"), http.StatusBadRequest, "size must be")
+	expect(t, f.send("POST", "/pools/web/undo?to=1"), http.StatusBadRequest, "generation must be")
+	conflict := errs.Conflict.HTTPStatus()
+	expect(t, f.send("POST", "/pools/web/scale?from=0&size=1"), conflict, "was resized to 2")
+	expect(t, f.send("POST", "/runs/r/answer?comment=keep+my+words&shown="+digest([]string{"older"})), conflict, "keep my words")
+	expect(t, f.send("POST", "/workflows/w/start?shown="+digest([]string{"older"})), conflict, "have changed")
+	if f.writes != nil {
+		t.Errorf("refused forms called %v", f.writes)
+	}
+}
+
+func TestPagesWorkWithoutALeader(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(req, _ any) error {
+		_, events := req.(*provisionrv1.ListEventsRequest)
+		if read, ok := req.(interface {
+			GetConsistency() provisionrv1.Consistency
+		}); events || ok && read.GetConsistency() != local {
+			return errs.New(errs.Unavailable, "no leader")
+		}
+		return nil
+	}
+	for pattern := range pages() {
+		expect(t, f.send("GET", targetOf(pattern)), http.StatusOK, "No leader answers")
+	}
+}
+
+func TestWaitForChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		waits := func(seconds string, want time.Duration) {
+			t.Helper()
+			start := time.Now()
+			expect(t, f.send("GET", "/changes?after=1&seconds="+seconds), http.StatusNoContent, "")
+			if got := time.Since(start); got != want {
+				t.Errorf("waited %s, want %s", got, want)
+			}
+		}
+		waits("99999", time.Minute)
+		time.AfterFunc(time.Second, func() { close(f.events) })
+		waits("5", time.Second)
+		f.answer = func(_, _ any) error { return errs.New(errs.Exhausted, "too many watches") }
+		waits("5", 5*time.Second)
+	})
+}
+
+func TestAssetsAreRevalidated(t *testing.T) {
+	f := newFixture(t)
+	first := f.send("GET", "/assets/console.js")
+	expect(t, first, http.StatusOK, "import")
+	expect(t, f.send("GET", "/assets/console.js", "If-None-Match", first.Header().Get("ETag")), http.StatusNotModified, "")
+	expect(t, f.send("GET", "/assets/missing.js"), http.StatusNotFound, "")
+}
+
+func FuzzReturnToStaysOnThisOrigin(f *testing.F) {
+	for _, next := range []string{"", "/pools/web?page=2", "//example.com", `/\example.com`, "/\t/example.com", "https://example.com"} {
+		f.Add(next)
+	}
+	asBrowsersRead := strings.NewReplacer(`\`, "/", "\t", "", "\n", "", "\r", "")
+	f.Fuzz(func(t *testing.T, next string) {
+		w := httptest.NewRecorder()
+		returnTo(w, next)
+		if to := asBrowsersRead.Replace(w.Header().Get("Location")); !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") {
+			t.Errorf("%q leads to %q", next, to)
+		}
+	})
+}
+
+func TestCopiedCommandsSurviveAShell(t *testing.T) {
+	const value = `it's $(echo) "a" *; b`
+	out, err := exec.Command("sh", "-c", `provisionr() { printf %s "$2"; }; `+command("run", value)).Output()
+	if err != nil || string(out) != value {
+		t.Errorf("the shell read %q, %v", out, err)
 	}
 }

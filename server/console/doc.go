@@ -1,9 +1,14 @@
-// Package console is the web console: one page of plain HTML, CSS and JavaScript, built into the server.
+// Package console is the web console. It renders HTML and SVG on the server, and every page and action works without JavaScript.
 //
-// The page uses only the REST API. It shows pools, machines with their phases, the machine × assumption matrix and events as they
-// happen, from the API's streams. It asks for a token, which it keeps in the tab's session storage, unless the browser has a client
-// certificate that the API accepts.
+// The console has no rights and no state of its own. It calls the API as the person who is signed in, so the API authorises, filters
+// and audits everything. The console's own permission checks only decide which links to show.
 //
-// Nothing is loaded from elsewhere, and the content security policy allows nothing else: no inline script or style, no
-// frame around the page. Text from the cluster only ever becomes text nodes.
+// A page is a function that fills a [page] from API calls, plus a template. An action is a pair of functions: one describes the
+// consequences without changing anything (GET), and the other makes the change (POST). routes.go lists both.
+//
+// With JavaScript, a page waits at /changes for the next event, fetches itself again and patches the differences in. A page whose
+// calls are audited or reach a cloud is never refreshed in this way.
+//
+// All text passes through html/template, and nothing is marked as trusted HTML. The content security policy forbids inline code and
+// other origins.
 package console

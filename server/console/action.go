@@ -1,0 +1,99 @@
+package console
+
+import (
+	"context"
+	"crypto/rand"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// An action changes the cluster after a person has seen what it will cost.
+type action struct {
+	// propose describes the action and changes nothing. With an error it may return a form for correcting the input.
+	propose func(context.Context, *request) (*proposal, error)
+	perform handler
+}
+
+// A proposal is the form that precedes an action.
+type proposal struct {
+	// method and pool name the permission that the action needs.
+	method, pool   string
+	title, command string
+	// parents end with the page that Cancel returns to.
+	parents []link
+
+	// Losses are shown first, and mark the action as destructive.
+	Losses                        []string
+	Effects, Interrupts, Provider []string
+	// Steps are shown verbatim.
+	Steps  []string
+	Diff   []*provisionrv1.FieldChange
+	Fields []field
+	// Pinned values are submitted as they are, so that the action applies to exactly what was shown.
+	Pinned map[string]any
+	// Button confirms the action. If it is empty, the fields lead to a second form that shows their consequences.
+	Button string
+	// Reject adds a button that refuses what is shown.
+	Reject bool
+}
+
+type field struct {
+	Name, Label, Help, Value string
+	// Type is an HTML input type, or textarea. Default: text, or a menu if there are choices.
+	Type     string
+	Choices  []string
+	Required bool
+}
+
+type proposalView struct {
+	Form       *proposal
+	Path, Back string
+	// RequestID makes a form that is submitted twice act once.
+	RequestID string
+}
+
+func reasonField() []field {
+	return []field{{Name: "reason", Label: "Reason", Help: "Optional. It is recorded with your name."}}
+}
+
+func (a action) show(ctx context.Context, r *request) (*page, error) {
+	form, err := a.propose(ctx, r)
+	if form == nil {
+		return nil, err
+	}
+	if !r.may(form.method, form.pool) {
+		return nil, errs.New(errs.Denied, "your role does not allow this action").WithHint("ask an admin for a higher role")
+	}
+	for i, f := range form.Fields {
+		if r.Form.Has(f.Name) {
+			form.Fields[i].Value = r.FormValue(f.Name)
+		}
+	}
+	return &page{
+		view: "action", Title: form.title, Parents: form.parents, Command: form.command, Error: err,
+		Data: proposalView{form, r.URL.EscapedPath(), form.parents[len(form.parents)-1].URL, rand.Text()},
+	}, nil
+}
+
+// submit performs the action. If that fails, it shows the form again with the error and the person's input.
+func (a action) submit(ctx context.Context, r *request) (*page, error) {
+	p, failure := a.perform(ctx, r)
+	if failure == nil {
+		return p, nil
+	}
+	p, err := a.show(ctx, r)
+	if err != nil {
+		return nil, failure
+	}
+	p.Error, p.status = failure, errs.KindOf(failure).HTTPStatus()
+	return p, nil
+}
+
+// reviewing reports whether the first of two forms has been filled in.
+func (r *request) reviewing() bool { return r.Form.Has("review") }
+
+func (r *request) requestID() string { return r.FormValue("request") }
+
+// done leads to another page, which shows a notice.
+func done(path, notice string) *page { return &page{redirect: path, Notice: notice} }

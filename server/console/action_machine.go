@@ -1,0 +1,109 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// machineProposal starts a form that is pinned to the machine's ID, because a slot may have another machine by the time it is submitted.
+func (r *request) machineProposal(ctx context.Context, method, label, verb string) (*proposal, *provisionrv1.Machine, error) {
+	m, err := r.getMachine(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	pool, err := r.getPool(ctx, m.GetSpec().GetPool())
+	if err != nil {
+		return nil, nil, err
+	}
+	slot, others := m.GetSpec().GetSlot(), int(pool.GetStatus().GetReady())
+	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
+		others = max(0, others-1)
+	}
+	return &proposal{
+		method: method, pool: nameOf(pool), title: label + " " + slot, command: command("machine "+verb, slot),
+		parents: append(poolParents(nameOf(pool)), link{Text: slot, URL: "/machines/" + nameOf(m)}),
+		Effects: []string{fmt.Sprintf("without it, %s has %s ready and up to date", nameOf(pool), count(others, "machine"))},
+		Pinned:  map[string]any{"id": nameOf(m)}, Button: label + " " + slot,
+	}, m, nil
+}
+
+func (r *request) machineDone(notice string) *page {
+	return done("/machines/"+url.PathEscape(r.FormValue("id")), notice)
+}
+
+func proposeReplace(ctx context.Context, r *request) (*proposal, error) {
+	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_ReplaceMachine_FullMethodName, "Replace", "replace")
+	if err != nil {
+		return nil, err
+	}
+	loss := "machine " + m.GetSpec().GetSlot() + " is deleted, with the data on its disks"
+	if slices.ContainsFunc(m.GetSpec().GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
+		loss += ", except for its kept disks"
+	}
+	form.Losses, form.Fields = []string{loss}, reasonField()
+	form.Effects = append(form.Effects,
+		"the replacement waits until the pool's safety limits allow it",
+		"a new machine takes the name "+m.GetSpec().GetFqdn()+", and may get another address")
+	return form, nil
+}
+
+func replaceMachine(ctx context.Context, r *request) (*page, error) {
+	result, err := r.machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{
+		Name: r.FormValue("id"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
+	})
+	return r.machineDone(result.GetMessage()), err
+}
+
+func proposeKeep(ctx context.Context, r *request) (*proposal, error) {
+	form, _, err := r.machineProposal(ctx, provisionrv1.MachineService_ReplaceMachine_FullMethodName, "Keep", "replace --cancel")
+	if err != nil {
+		return nil, err
+	}
+	form.Effects = []string{"the replacement is cancelled, unless it has already started"}
+	return form, nil
+}
+
+func keepMachine(ctx context.Context, r *request) (*page, error) {
+	result, err := r.machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: r.FormValue("id"), Cancel: true, RequestId: r.requestID()})
+	return r.machineDone(result.GetMessage()), err
+}
+
+func proposeDrain(ctx context.Context, r *request) (*proposal, error) {
+	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_RemoveMachine_FullMethodName, "Drain and remove", "remove")
+	if err != nil {
+		return nil, err
+	}
+	plan, err := r.machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: nameOf(m), DryRun: true})
+	if err != nil {
+		return nil, err
+	}
+	form.Losses = plan.GetLosses()
+	form.Effects = append(form.Effects, "it leaves the pool's shared DNS names before it is deleted", plan.GetMessage())
+	return form, nil
+}
+
+func drainMachine(ctx context.Context, r *request) (*page, error) {
+	result, err := r.machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: r.FormValue("id"), RequestId: r.requestID()})
+	return r.machineDone(result.GetMessage()), err
+}
+
+func proposeReboot(ctx context.Context, r *request) (*proposal, error) {
+	form, _, err := r.machineProposal(ctx, provisionrv1.MachineService_RebootMachine_FullMethodName, "Reboot", "reboot")
+	if err != nil {
+		return nil, err
+	}
+	form.Losses, form.Fields = []string{"its services stop until it has booted again"}, reasonField()
+	form.Effects = append(form.Effects, "its disks and name stay", "the reboot is refused if the pool's safety limits do not allow it now")
+	return form, nil
+}
+
+func rebootMachine(ctx context.Context, r *request) (*page, error) {
+	_, err := r.machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{
+		Name: r.FormValue("id"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
+	})
+	return r.machineDone("The machine is rebooting."), err
+}

@@ -1,0 +1,159 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// addPlan adds what the API predicts for a change.
+func (p *proposal) addPlan(c *provisionrv1.Change) {
+	machines := c.GetMachines()
+	if more := len(machines) - 10; more > 1 {
+		machines = slices.Concat(machines[:10], []string{fmt.Sprintf("and %d more machines", more)})
+	}
+	p.Losses, p.Diff = slices.Concat(c.GetErrors(), c.GetLosses()), c.GetFields()
+	p.Effects = slices.Concat(c.GetWarnings(), machines, c.GetOutlook())
+	p.Interrupts, p.Provider = c.GetInterrupts(), c.GetProvider()
+}
+
+func proposeScale(ctx context.Context, r *request) (*proposal, error) {
+	pool, err := r.getPool(ctx, r.name())
+	if err != nil {
+		return nil, err
+	}
+	name := nameOf(pool)
+	form := &proposal{
+		method: provisionrv1.PoolService_ScalePool_FullMethodName, pool: name, title: "Scale " + name, parents: poolParents(name),
+		Fields: []field{{Name: "size", Label: "Machines", Type: "number", Value: fmt.Sprint(pool.GetSpec().GetSize()), Required: true}},
+	}
+	if !r.reviewing() {
+		return form, nil
+	}
+	size, err := r.number("size")
+	if err != nil {
+		return form, err
+	}
+	plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{resized(pool, uint32(size))}})
+	if err != nil {
+		return form, err
+	}
+	form.addPlan(plan.GetChanges()[0])
+	note := "applying a manifest that sets size overrides this"
+	if pool.GetSpec().GetScaling() != nil { // The plan of such a pool ignores the size.
+		note = "automatic scaling continues from the new size"
+		if fewer := int(pool.GetSpec().GetSize()) - int(size); fewer > 0 {
+			form.Losses = append(form.Losses, "the pool loses "+count(fewer, "machine")+", with all disks that are not kept")
+		}
+	}
+	form.Effects = append(form.Effects, note)
+	form.Fields, form.Pinned = nil, map[string]any{"size": size, "from": pool.GetSpec().GetSize()}
+	form.Button, form.command = fmt.Sprint("Scale to ", size), command("scale", name, fmt.Sprint(size))
+	return form, nil
+}
+
+// resized returns the manifest whose plan predicts the effect of ScalePool.
+func resized(pool *provisionrv1.Pool, size uint32) *provisionrv1.Object {
+	pool = proto.CloneOf(pool)
+	pool.Metadata.Version, pool.Spec.Size, pool.Spec.KeepSize = nil, size, false
+	if pool.Spec.GetMinSize() > size {
+		pool.Spec.MinSize = &size
+	}
+	return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}}
+}
+
+func scalePool(ctx context.Context, r *request) (*page, error) {
+	size, errSize := r.number("size")
+	from, errFrom := r.number("from")
+	pool, errPool := r.getPool(ctx, r.name())
+	if err := cmp.Or(errSize, errFrom, errPool); err != nil {
+		return nil, err
+	}
+	// A form that promised growth would otherwise shrink a pool that has grown further since.
+	if now := uint64(pool.GetSpec().GetSize()); now != from && now != size {
+		return nil, errs.New(errs.Conflict, "the pool was resized to %d since you opened this page", now).WithHint("review the new plan")
+	}
+	_, err := r.pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: r.name(), Size: uint32(size), RequestId: r.requestID()})
+	return done("/pools/"+r.name(), fmt.Sprintf("Pool %s now has size %d.", r.name(), size)), err
+}
+
+func (r *request) rolloutProposal(method, verb string) *proposal {
+	return &proposal{
+		method: method, pool: r.name(), title: verb + " the rollout of " + r.name(), parents: poolParents(r.name()),
+		command: command("rollout "+strings.ToLower(verb), r.name()), Button: verb,
+	}
+}
+
+func proposePause(ctx context.Context, r *request) (*proposal, error) {
+	if _, err := r.getPool(ctx, r.name()); err != nil {
+		return nil, err
+	}
+	form := r.rolloutProposal(provisionrv1.RolloutService_PauseRollout_FullMethodName, "Pause")
+	form.Effects = []string{"no healthy machine is interrupted until you resume", "turns in progress finish, and failed machines are still repaired"}
+	form.Fields = reasonField()
+	return form, nil
+}
+
+func pauseRollout(ctx context.Context, r *request) (*page, error) {
+	result, err := r.rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: r.name(), Reason: r.FormValue("reason"), RequestId: r.requestID()})
+	return done("/pools/"+r.name()+"/rollout", result.GetMessage()), err
+}
+
+func proposeResume(ctx context.Context, r *request) (*proposal, error) {
+	status, err := r.getRollout(ctx, r.name())
+	if err != nil {
+		return nil, err
+	}
+	form := r.rolloutProposal(provisionrv1.RolloutService_ResumeRollout_FullMethodName, "Resume")
+	left := count(max(0, int(status.GetSize())-int(status.GetDone())), "more machine")
+	form.Effects = []string{
+		fmt.Sprintf("generation %d goes to %s, within the pool's safety limits", status.GetGeneration(), left),
+		fmt.Sprintf("until then the rollout is %s: %s", status.GetState(), status.GetReason()),
+	}
+	form.Pinned = map[string]any{"generation": status.GetGeneration()}
+	form.Diff, err = r.generationDiff(ctx, r.name(), status.GetGeneration())
+	return form, err
+}
+
+func resumeRollout(ctx context.Context, r *request) (*page, error) {
+	generation, err := r.number("generation")
+	if err != nil {
+		return nil, err
+	}
+	result, err := r.rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: r.name(), Generation: generation, RequestId: r.requestID()})
+	return done("/pools/"+r.name()+"/rollout", result.GetMessage()), err
+}
+
+func proposeUndo(ctx context.Context, r *request) (*proposal, error) {
+	to, err := r.optionalNumber("to")
+	if err != nil {
+		return nil, err
+	}
+	plan, err := r.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: r.name(), To: to, DryRun: true})
+	if err != nil {
+		return nil, err
+	}
+	form := r.rolloutProposal(provisionrv1.RolloutService_UndoRollout_FullMethodName, "Undo")
+	form.addPlan(plan.GetChange())
+	form.Pinned = map[string]any{"to": plan.GetTo(), "generation": plan.GetGeneration()}
+	form.Button = fmt.Sprint("Return to generation ", plan.GetTo())
+	form.command += fmt.Sprint(" --to ", plan.GetTo())
+	return form, nil
+}
+
+func undoRollout(ctx context.Context, r *request) (*page, error) {
+	to, errTo := r.number("to")
+	generation, errGeneration := r.number("generation")
+	if err := cmp.Or(errTo, errGeneration); err != nil {
+		return nil, err
+	}
+	_, err := r.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: r.name(), To: to, Generation: generation, RequestId: r.requestID()})
+	return done("/pools/"+r.name()+"/rollout", fmt.Sprintf("Pool %s returns to the spec of generation %d.", r.name(), to)), err
+}

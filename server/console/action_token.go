@@ -1,0 +1,68 @@
+package console
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// secretView shows a secret once, in the response to the request that created it.
+type secretView struct {
+	Secret, Back string
+	QR           *qrImage
+}
+
+func accessParents() []link { return []link{{Text: "Users and tokens", URL: "/access"}} }
+
+func proposeToken(ctx context.Context, r *request) (*proposal, error) {
+	users, err := r.access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return &proposal{
+		method: provisionrv1.AccessService_CreateToken_FullMethodName, title: "New token", parents: accessParents(),
+		command: command("token create NAME --role viewer"), Button: "Create token",
+		Fields: []field{
+			{Name: "name", Label: "Name", Help: "Lower-case letters, digits and hyphens.", Required: true},
+			{Name: "user", Label: "User", Choices: namesOf(users.GetUsers()), Value: r.session.Caller.GetName(), Required: true},
+			{Name: "role", Label: "Role", Choices: []string{"viewer", "operator", "admin"}, Value: "viewer", Required: true},
+			{Name: "pools", Label: "Pools", Help: "Optional. Restricts the token to these pools, separated by commas."},
+			{Name: "days", Label: "Lifetime in days", Type: "number", Value: "90", Required: true},
+		},
+	}, nil
+}
+
+func createToken(ctx context.Context, r *request) (*page, error) {
+	days, err := r.number("days")
+	if err != nil || days < 1 || days > 365 {
+		return nil, errs.New(errs.Invalid, "the lifetime must be between 1 and 365 days")
+	}
+	role := provisionrv1.Role(provisionrv1.Role_value["ROLE_"+strings.ToUpper(r.FormValue("role"))])
+	if role == provisionrv1.Role_ROLE_UNSPECIFIED {
+		return nil, errs.New(errs.Invalid, "the role must be viewer, operator or admin")
+	}
+	created, err := r.access.CreateToken(ctx, &provisionrv1.CreateTokenRequest{
+		Name: r.FormValue("name"), User: r.FormValue("user"), Role: role, Ttl: durationpb.New(time.Duration(days) * day),
+		Pools: strings.Fields(strings.ReplaceAll(r.FormValue("pools"), ",", " ")),
+	})
+	view := secretView{Secret: created.GetSecret(), Back: "/access"}
+	return &page{view: "secret", Title: "Token " + nameOf(created.GetToken()), Parents: accessParents(), Data: view}, err
+}
+
+func proposeRevoke(_ context.Context, r *request) (*proposal, error) {
+	return &proposal{
+		method: provisionrv1.AccessService_DeleteToken_FullMethodName, title: "Revoke " + r.name(), parents: accessParents(),
+		command: command("token delete", r.name()), Button: "Revoke",
+		Losses: []string{"everything that uses this token loses access at once, including sessions that were started with it"},
+	}, nil
+}
+
+func revokeToken(ctx context.Context, r *request) (*page, error) {
+	_, err := r.access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: r.name()})
+	return done("/access", "Token "+r.name()+" is revoked."), err
+}

@@ -1,0 +1,94 @@
+package console
+
+import (
+	"context"
+	"crypto/ecdh"
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"rsc.io/qr"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func networkParents() []link { return []link{{Text: "Network", URL: "/network"}} }
+
+func proposeAddPeer(_ context.Context, r *request) (*proposal, error) {
+	return &proposal{
+		method: provisionrv1.VpnService_GetVpnPeerConfig_FullMethodName, title: "Add a device to " + r.name(), parents: networkParents(),
+		command: command("vpn add-peer NAME --qr --vpn", r.name()), Button: "Add device",
+		Fields: []field{{Name: "name", Label: "Name", Help: "Lower-case letters, digits and hyphens.", Required: true}},
+		Effects: []string{
+			"the device can reach every port that is open to this VPN",
+			"this server generates the device's private key, shows it once and does not store it",
+			"to keep the key off the server altogether, use the command below",
+		},
+	}, nil
+}
+
+func addPeer(ctx context.Context, r *request) (*page, error) {
+	name := r.FormValue("name")
+	peers, err := r.vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(namesOf(peers.GetPeers()), name) {
+		return nil, errs.New(errs.Exists, "device %s already exists", name).WithHint("choose another name, or remove the device first")
+	}
+	key, err := ecdh.X25519().GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot generate a key: %w", err)
+	}
+	device := &provisionrv1.Object{Kind: &provisionrv1.Object_VpnPeer{VpnPeer: &provisionrv1.VpnPeer{
+		ApiVersion: spec.APIVersion, Kind: "VpnPeer", Metadata: &provisionrv1.Metadata{Name: name},
+		Spec: &provisionrv1.VpnPeerSpec{Vpn: r.name(), PublicKey: base64.StdEncoding.EncodeToString(key.PublicKey().Bytes())},
+	}}}
+	if _, err := r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{device}}); err != nil {
+		return nil, err
+	}
+	blank, err := r.vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: name})
+	config := strings.Replace(blank.GetConfig(), "PrivateKey = ", "PrivateKey = "+base64.StdEncoding.EncodeToString(key.Bytes()), 1)
+	return &page{view: "secret", Title: "Device " + name, Parents: networkParents(), Data: secretView{config, "/network", drawQR(config)}}, err
+}
+
+// qrImage is a QR code as SVG path data, with one unit per module.
+type qrImage struct {
+	Size int
+	Path string
+}
+
+// drawQR returns nil if the text is too long for a QR code.
+func drawQR(text string) *qrImage {
+	const quietZone = 4 // ISO/IEC 18004
+	code, err := qr.Encode(text, qr.L)
+	if err != nil {
+		return nil
+	}
+	var path strings.Builder
+	for y := range code.Size {
+		for x := range code.Size {
+			if code.Black(x, y) {
+				fmt.Fprintf(&path, "M%d %dh1v1h-1z", x+quietZone, y+quietZone)
+			}
+		}
+	}
+	return &qrImage{code.Size + 2*quietZone, path.String()}
+}
+
+func proposeRemovePeer(_ context.Context, r *request) (*proposal, error) {
+	return &proposal{
+		method: provisionrv1.VpnService_DeleteVpn_FullMethodName, title: "Remove " + r.name(), parents: networkParents(),
+		command: command("vpn delete-peer", r.name()), Button: "Remove device",
+		Losses: []string{"the device loses its access to the VPN, and its address"},
+	}, nil
+}
+
+func removePeer(ctx context.Context, r *request) (*page, error) {
+	_, err := r.vpns.DeleteVpn(ctx, &provisionrv1.DeleteInfraRequest{Kind: "vpn-peers", Name: r.name(), RequestId: r.requestID()})
+	return done("/network", "Device "+r.name()+" is removed."), err
+}

@@ -1,0 +1,177 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// parameterPrefix keeps a workflow's parameters apart from the form's own fields.
+const parameterPrefix = "p."
+
+func (r *request) parameters() map[string]string {
+	values := map[string]string{}
+	for key := range r.Form {
+		if name, ok := strings.CutPrefix(key, parameterPrefix); ok {
+			values[name] = strings.ReplaceAll(r.FormValue(key), "\r\n", "\n") // Browsers send each newline as CRLF.
+		}
+	}
+	return values
+}
+
+// digest identifies the lines that a person saw. The lines themselves would not survive a form unchanged.
+func digest(lines []string) string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", lines)))
+}
+
+// checkShown fails unless the form showed exactly these lines.
+func (r *request) checkShown(lines []string) error {
+	if r.FormValue("shown") != digest(lines) {
+		return errs.New(errs.Conflict, "the steps have changed since you opened this page").WithHint("review them again")
+	}
+	return nil
+}
+
+func parameterField(p *provisionrv1.WorkflowParameter, pools []string) field {
+	f := field{
+		Name: parameterPrefix + p.GetName(), Label: p.GetName(), Help: p.GetDescription(),
+		Value: p.GetDefault(), Choices: p.GetChoices(), Required: p.Default == nil,
+	}
+	switch {
+	case p.GetType() == "pool" && len(f.Choices) == 0:
+		f.Choices = pools
+	case p.GetType() == "number":
+		f.Type = "number"
+	case strings.Contains(f.Value, "\n"):
+		f.Type = "textarea"
+	}
+	return f
+}
+
+func (r *request) plannedSteps(ctx context.Context) ([]string, error) {
+	plan, err := r.workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: r.name(), Parameters: r.parameters(), DryRun: true})
+	return plan.GetSteps(), err
+}
+
+func proposeStart(ctx context.Context, r *request) (*proposal, error) {
+	w, errWorkflow := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: local})
+	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	if err := cmp.Or(errWorkflow, errPools); err != nil {
+		return nil, err
+	}
+	form := &proposal{method: provisionrv1.WorkflowService_RunWorkflow_FullMethodName, title: "Start " + nameOf(w), parents: workflowParents()}
+	for _, p := range w.GetSpec().GetParameters() {
+		form.Fields = append(form.Fields, parameterField(p, namesOf(pools.GetPools())))
+	}
+	if !r.reviewing() && len(form.Fields) > 0 {
+		return form, nil
+	}
+	steps, err := r.plannedSteps(ctx)
+	if err != nil {
+		return form, err
+	}
+	form.Fields, form.Steps, form.Pinned, form.Button = nil, steps, map[string]any{"shown": digest(steps)}, "Start"
+	args, values := []string{nameOf(w)}, r.parameters()
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		form.Pinned[parameterPrefix+name] = values[name]
+		form.Effects = append(form.Effects, fmt.Sprintf("%s is set to %q", name, values[name]))
+		args = append(args, "-p", name+"="+values[name])
+	}
+	form.command = command("workflow run", args...)
+	return form, nil
+}
+
+func startWorkflow(ctx context.Context, r *request) (*page, error) {
+	steps, err := r.plannedSteps(ctx)
+	if err := cmp.Or(err, r.checkShown(steps)); err != nil {
+		return nil, err
+	}
+	result, err := r.workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: r.name(), Parameters: r.parameters(), Key: r.requestID()})
+	return done("/runs/"+nameOf(result.GetRun()), "The run has started."), err
+}
+
+func runParents(run string) []link {
+	return append(workflowParents(), link{Text: run, URL: "/runs/" + run})
+}
+
+func (r *request) getGate(ctx context.Context) (*provisionrv1.Gate, error) {
+	run, err := r.getRun(ctx)
+	if err == nil && openGate(run) == nil {
+		err = errs.New(errs.Conflict, "there is nothing to approve: %s", runstate.Describe(nameOf(run), run.GetState(), run.GetReason()))
+	}
+	return openGate(run), err
+}
+
+func proposeAnswer(ctx context.Context, r *request) (*proposal, error) {
+	gate, err := r.getGate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &proposal{
+		method: provisionrv1.WorkflowService_AnswerApproval_FullMethodName, title: "Approve or reject " + r.name(),
+		parents: runParents(r.name()), command: command("workflow approve", r.name()),
+		// In a textarea, Enter does not submit the form, which would approve.
+		Fields: []field{{Name: "comment", Label: "Comment", Type: "textarea", Help: "Required for a rejection. It is recorded with your name."}},
+		Steps:  gate.GetShown(), Pinned: map[string]any{"shown": digest(gate.GetShown())}, Button: "Approve", Reject: true,
+	}, nil
+}
+
+func answerRun(ctx context.Context, r *request) (*page, error) {
+	gate, err := r.getGate(ctx)
+	if err := cmp.Or(err, r.checkShown(gate.GetShown())); err != nil {
+		return nil, err
+	}
+	approve, comment := !r.Form.Has("reject"), strings.TrimSpace(r.FormValue("comment"))
+	if !approve && comment == "" {
+		return nil, errs.New(errs.Invalid, "a rejection needs a reason").WithHint("write it in the comment")
+	}
+	_, err = r.workflows.AnswerApproval(ctx, &provisionrv1.AnswerApprovalRequest{Name: r.name(), Approve: approve, Comment: comment, Shown: gate.GetShown()})
+	return done("/runs/"+r.name(), "Your answer is recorded."), err
+}
+
+// describeSteering explains an action of SteerWorkflowRun.
+func describeSteering(verb string) (label, effect string) {
+	switch verb {
+	case "pause":
+		return "Pause", "nothing new starts until you resume"
+	case "resume":
+		return "Resume", "the run continues where it stopped"
+	case "retry":
+		return "Retry", "what failed runs again, even if the first attempt took effect"
+	case "skip":
+		return "Skip", "the run continues without what failed"
+	}
+	return "Cancel run", "running commands are stopped, undo steps run, and the run ends"
+}
+
+func proposeSteer(ctx context.Context, r *request) (*proposal, error) {
+	run, err := r.getRun(ctx)
+	if err != nil {
+		return nil, err
+	}
+	verb := r.PathValue("action")
+	if !slices.Contains(steeringVerbs(run), verb) {
+		return nil, errs.New(errs.Conflict, "this action is not available: %s", runstate.Describe(nameOf(run), run.GetState(), ""))
+	}
+	label, effect := describeSteering(verb)
+	return &proposal{
+		method: provisionrv1.WorkflowService_SteerWorkflowRun_FullMethodName, title: label + " " + nameOf(run),
+		parents: runParents(nameOf(run)), command: command("workflow "+verb, nameOf(run)),
+		Effects: []string{effect}, Fields: reasonField(), Button: label,
+	}, nil
+}
+
+func steerRun(ctx context.Context, r *request) (*page, error) {
+	_, err := r.workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{
+		Name: r.name(), Action: r.PathValue("action"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
+	})
+	return done("/runs/"+r.name(), ""), err
+}

@@ -1,0 +1,38 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+type clusterView struct {
+	Info     *provisionrv1.GetClusterResponse
+	Concerns []concern
+	Members  []*provisionrv1.MemberStatus
+	// Spare is how many more voters may fail before the cluster loses its quorum. It is negative if it has.
+	Spare   int
+	Agents  uint32
+	Queries areaChart
+}
+
+func clusterPage(ctx context.Context, r *request) (*page, error) {
+	list, err := r.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+	v := clusterView{Info: r.info, Members: list.GetMembers(), Concerns: memberConcerns(list.GetMembers())}
+	voters := filter(v.Members, (*provisionrv1.MemberStatus).GetVoter)
+	working := filter(voters, func(m *provisionrv1.MemberStatus) bool { return m.GetHealth() == "alive" && m.GetFault() == "" })
+	v.Spare = len(working) - (len(voters)/2 + 1)
+	queries := make([]uint64, 60)
+	for _, m := range v.Members {
+		v.Agents += m.GetSessions()
+		for minute, n := range head(m.GetDnsQueries(), len(queries)) {
+			queries[minute] += n
+		}
+	}
+	v.Queries = newAreaChart("DNS queries per minute", queries, time.Hour)
+	return &page{
+		view: "cluster", Title: "Cluster", Subtitle: "The servers that hold the state",
+		Command: command("cluster members"), Refresh: onEvents(""), Data: v,
+	}, err
+}

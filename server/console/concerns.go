@@ -1,0 +1,119 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// maxMachineConcerns bounds the machines of one pool that are named as needing a person.
+	maxMachineConcerns = 3
+	// A machine counts as slow after waiting this long for its provider or for its proofs, or after slowBoot for its agent.
+	slowStep = time.Minute
+	slowBoot = 5 * time.Minute
+)
+
+// A concern is something that needs a person.
+type concern struct {
+	State, Title, Detail string
+	Since                *timestamppb.Timestamp
+	// URL leads to the explanation, and identifies the concern.
+	URL string
+}
+
+// clusterConcerns returns the concerns that belong to no pool: approvals first, then stopped runs and servers.
+func (r *request) clusterConcerns(ctx context.Context) ([]concern, error) {
+	if !r.may(provisionrv1.WorkflowService_ListWorkflowRuns_FullMethodName, "") {
+		return nil, nil
+	}
+	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Active: true, Limit: maxRuns, Consistency: local})
+	members, errMembers := r.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+	var approvals, others []concern
+	for _, run := range runs.GetRuns() {
+		c := concern{State: run.GetState(), Detail: run.GetReason(), Since: run.GetSince(), URL: "/runs/" + nameOf(run)}
+		if shown := openGate(run).GetShown(); len(shown) > 0 {
+			c.Title, c.Detail = "Run "+nameOf(run)+" needs approval", shown[0]
+			approvals = append(approvals, c)
+		} else if c.State == runstate.Paused {
+			c.Title = "Run " + nameOf(run) + " is paused"
+			others = append(others, c)
+		}
+	}
+	return slices.Concat(approvals, others, memberConcerns(members.GetMembers())), cmp.Or(errRuns, errMembers)
+}
+
+func memberConcerns(members []*provisionrv1.MemberStatus) []concern {
+	var concerns []concern
+	for _, m := range members {
+		name := nameOf(m.GetMember())
+		add := func(state, what, detail string) {
+			concerns = append(concerns, concern{State: state, Title: "Server " + name + " " + what, Detail: detail, URL: "/cluster#server-" + name})
+		}
+		switch {
+		case m.GetHealth() == "unreachable":
+			add("unreachable", "does not answer", "Start it again or, if it is lost, run: "+command("cluster remove-member", name))
+		case m.GetFault() != "":
+			add("failing", "cannot write", m.GetFault())
+		case m.GetAuditError() != "":
+			add("failing", "cannot write its audit trail", m.GetAuditError())
+		case m.GetBackupError() != "":
+			add("failing", "cannot take backups", m.GetBackupError())
+		}
+	}
+	return concerns
+}
+
+// poolConcerns returns what needs a person in a pool. The rollout may be nil.
+func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []concern {
+	name := nameOf(pool)
+	var concerns []concern
+	for _, m := range machines {
+		if state, what, detail := machineTrouble(m.GetStatus(), now); state != "" {
+			concerns = append(concerns, concern{state, m.GetSpec().GetSlot() + " " + what, detail, m.GetStatus().GetSince(), "/machines/" + nameOf(m)})
+		}
+	}
+	if more := len(concerns) - maxMachineConcerns; more > 1 {
+		rest := concern{State: concerns[maxMachineConcerns].State, URL: "/pools/" + name + "?phase=" + notReady}
+		rest.Title = fmt.Sprintf("%d more machines of %s need attention", more, name)
+		concerns = append(concerns[:maxMachineConcerns], rest)
+	}
+	if state := rollout.GetState(); waitsForPerson(rollout) {
+		title := "The rollout of " + name + " is " + state
+		concerns = slices.Insert(concerns, 0, concern{state, title, rollout.GetReason(), rollout.GetStateSince(), "/pools/" + name + "/rollout"})
+	}
+	if status := pool.GetStatus(); len(concerns) == 0 && status.GetState() == "degraded" {
+		return []concern{{State: "degraded", Title: "Pool " + name + " is degraded", Detail: status.GetMessage(), URL: "/pools/" + name + "/proofs"}}
+	}
+	return concerns
+}
+
+// machineTrouble says what is wrong with a machine. The state is empty if nothing is.
+func machineTrouble(s *provisionrv1.MachineStatus, now time.Time) (state, what, detail string) {
+	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
+	case phase == provisionrv1.Phase_PHASE_FAILED:
+		return "failed", "failed to start", s.GetReason()
+	case phase >= provisionrv1.Phase_PHASE_DRAINING, s.GetReboot() != nil:
+		// It is out of service on purpose.
+	case s.GetQuarantined() != "":
+		return "quarantined", "is no longer trusted", s.GetQuarantined()
+	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
+		return "unreachable", "does not answer", s.GetReason()
+	case s.GetAgent().GetFailed():
+		return "failing", "cannot converge", s.GetAgent().GetMessage()
+	case phase == provisionrv1.Phase_PHASE_DEGRADED:
+		return "degraded", "fails a proof", s.GetReason()
+	case phase <= provisionrv1.Phase_PHASE_LAUNCHING && age > slowStep,
+		phase <= provisionrv1.Phase_PHASE_JOINING && age > slowBoot,
+		phase == provisionrv1.Phase_PHASE_CONVERGING && s.GetAgent().GetConverged() && age > slowStep:
+		return "slow", "is still " + word(phase), s.GetReason()
+	}
+	return "", "", ""
+}

@@ -1,0 +1,50 @@
+package console
+
+import (
+	"context"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// allEvents is the number of events that a cluster keeps.
+const allEvents = 10000
+
+type eventsView struct {
+	Events   paged[*provisionrv1.Event]
+	Query    string
+	Warnings bool
+}
+
+// listEvents returns events, oldest first. Without a leader there are none, because the API reads them only through it.
+func (r *request) listEvents(ctx context.Context, pool, machine string) ([]*provisionrv1.Event, error) {
+	if r.leaderless {
+		return nil, nil
+	}
+	list, err := r.events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: pool, Machine: machine, Limit: allEvents})
+	return list.GetEvents(), err
+}
+
+func (r *request) fillEvents(ctx context.Context, p *page, pool, machine string) error {
+	events, err := r.listEvents(ctx, pool, machine)
+	v := eventsView{Query: r.FormValue("q"), Warnings: r.Form.Has("warnings")}
+	v.Events = paginate(r.URL, "page", reversed(filter(events, func(e *provisionrv1.Event) bool {
+		return (e.GetWarning() || !v.Warnings) && matches(v.Query, e.GetMessage(), e.GetReason(), e.GetSlot(), e.GetCaller().GetName())
+	})))
+	p.view, p.Data = "events", v
+	return err
+}
+
+func eventsPage(ctx context.Context, r *request) (*page, error) {
+	p := &page{Title: "Events", Subtitle: "What happened in the cluster, newest first", Command: command("events"), Refresh: onEvents("")}
+	return p, r.fillEvents(ctx, p, "", "")
+}
+
+func poolEvents(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	p.Command = command("events --pool", nameOf(pool))
+	return r.fillEvents(ctx, p, nameOf(pool), "")
+}
+
+func machineEvents(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
+	p.Command = command("events --machine", nameOf(m))
+	return r.fillEvents(ctx, p, m.GetSpec().GetPool(), nameOf(m))
+}

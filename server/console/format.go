@@ -1,0 +1,133 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"html/template"
+	"regexp"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+func templateFuncs() template.FuncMap {
+	return template.FuncMap{
+		"ago":     func(t time.Time) string { return relative(time.Since(t)) },
+		"bytes":   byteSize,
+		"count":   count,
+		"elapsed": elapsed,
+		"hint":    errs.HintOf,
+		"join":    strings.Join,
+		"lines":   diffLines,
+		"method":  func(full string) string { return strings.TrimPrefix(full, "/provisionr.v1.") },
+		"plain":   plainText,
+		"split":   strings.Split,
+		"tone":    tone,
+		"word":    word,
+	}
+}
+
+// word returns the name of an enum value as manifests spell it: PHASE_READY is ready.
+func word(value fmt.Stringer) string {
+	name := value.String()
+	return strings.ToLower(name[strings.LastIndexByte(name, '_')+1:])
+}
+
+// tone returns the CSS class that colours a state of any kind of object.
+func tone(state string) string {
+	switch state {
+	case "ready", "done", "proven", "succeeded", "approved", "alive", "matched", "ok", "active", "open":
+		return "good"
+	case "degraded", "unreachable", "failed", "failing", "halted", "rejected", "orphan", "missing", "denied", "unauthenticated", "quarantined":
+		return "bad"
+	case "waiting", "paused", "unknown", "unprovable", "expired", "differs", "slow", "disabled", "blocked":
+		return "warn"
+	case "launching", "booting", "joining", "converging", "progressing", "running", "turn", "changing", "settling", "undoing":
+		return "busy"
+	}
+	return "idle"
+}
+
+// duration formats a duration with about two significant digits.
+func duration(d time.Duration) string {
+	switch size := d.Abs(); {
+	case size < 10*time.Millisecond:
+		return fmt.Sprintf("%.1f ms", d.Seconds()*1000)
+	case size < time.Second:
+		return fmt.Sprintf("%d ms", d.Milliseconds())
+	case size < 10*time.Second:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case size < 2*time.Minute:
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	case size < 2*time.Hour:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case size < 2*day:
+		return fmt.Sprintf("%.0f h", d.Hours())
+	}
+	return fmt.Sprintf("%.0f days", d.Hours()/24)
+}
+
+// relative describes a time by its age, which is negative in the future.
+func relative(age time.Duration) string {
+	switch {
+	case age < -time.Second:
+		return "in " + duration(-age)
+	case age < 10*time.Second:
+		return "just now"
+	}
+	return duration(age) + " ago"
+}
+
+// elapsed returns how long something took, or has taken so far.
+func elapsed(start, end *timestamppb.Timestamp) string {
+	if start == nil {
+		return ""
+	}
+	return duration(cmp.Or(end, timestamppb.Now()).AsTime().Sub(start.AsTime()))
+}
+
+func byteSize(n uint64) string {
+	if n < 1<<30 {
+		return fmt.Sprintf("%d MiB", n>>20)
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+}
+
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// terminalCodes matches ECMA-48 control sequences, and control characters other than tab and newline.
+var terminalCodes = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f]`)
+
+func plainText(output string) string { return terminalCodes.ReplaceAllString(output, "") }
+
+type diffLine struct{ Class, Text string }
+
+func diffLines(diff string) []diffLine {
+	var lines []diffLine
+	for line := range strings.Lines(diff) {
+		lines = append(lines, diffLine{map[byte]string{'+': "added", '-': "removed"}[line[0]], line})
+	}
+	return lines
+}
+
+var shellSafe = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// command returns a CLI command that is safe to paste into a POSIX shell, whatever its arguments contain.
+func command(verb string, args ...string) string {
+	words := []string{"provisionr", verb}
+	for _, arg := range args {
+		if !shellSafe.MatchString(arg) {
+			arg = "'" + strings.ReplaceAll(plainText(arg), "'", `'\''`) + "'"
+		}
+		words = append(words, arg)
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,142 @@
+package console
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+// markup must stay text wherever it appears.
+const markup = `"'><evil>`
+
+// fixture is a console in front of an API that fills every field of every response. The real API is tested in e2e/console.
+type fixture struct {
+	Sessions
+	http.Handler
+	// answer may change a response or fail a call.
+	answer func(req, resp any) error
+	// writes names the methods that were called to change something.
+	writes []string
+	events chan struct{}
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{answer: func(_, _ any) error { return nil }, events: make(chan struct{})}
+	var err error
+	if f.Handler, err = New(Config{API: f, Door: f, Sessions: f, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}); err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// send makes a request as a caller who is signed in. Headers alternate between names and values.
+func (f *fixture) send(method, target string, headers ...string) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequest(method, target, nil), httptest.NewRecorder()
+	r.AddCookie(&http.Cookie{Name: cookieName(r, sessionCookie), Value: "secret"})
+	for pair := range slices.Chunk(headers, 2) {
+		r.Header.Set(pair[0], pair[1])
+	}
+	f.ServeHTTP(w, r)
+	return w
+}
+
+func (f *fixture) Authenticate(*http.Request) (*auth.Session, error) { return nil, errNoCredential }
+func (f *fixture) May(*auth.Session, string, string) bool            { return true }
+func (f *fixture) Issuer() string                                    { return "" }
+
+func (f *fixture) AuthenticateToken(_, _ string) (*auth.Session, error) {
+	return &auth.Session{Caller: &provisionrv1.Caller{Name: markup, Role: provisionrv1.Role_ROLE_ADMIN}}, nil
+}
+
+var readMethod = regexp.MustCompile(`/(Get|List|Plan|Diff|Explain|Measure|Audit)`)
+
+func (f *fixture) Invoke(_ context.Context, method string, req, resp any, _ ...grpc.CallOption) error {
+	if dry, ok := req.(interface{ GetDryRun() bool }); !readMethod.MatchString(method) && (!ok || !dry.GetDryRun()) {
+		f.writes = append(f.writes, method)
+	}
+	populate(resp.(proto.Message).ProtoReflect())
+	if run, ok := resp.(*provisionrv1.WorkflowRun); ok {
+		run.State, run.Steps[0].Step = runstate.Waiting, 0
+	}
+	return f.answer(req, resp)
+}
+
+// populate sets each string to markup, each number to 2, and each list and map to one entry.
+func populate(m protoreflect.Message) {
+	for i := range m.Descriptor().Fields().Len() {
+		switch field := m.Descriptor().Fields().Get(i); {
+		case field.IsMap():
+			entries := m.Mutable(field).Map()
+			entries.Set(populated(field.MapKey().Default()).MapKey(), populated(entries.NewValue()))
+		case field.IsList():
+			list := m.Mutable(field).List()
+			list.Append(populated(list.NewElement()))
+		default:
+			m.Set(field, populated(m.NewField(field)))
+		}
+	}
+}
+
+func populated(zero protoreflect.Value) protoreflect.Value {
+	switch v := zero.Interface().(type) {
+	case protoreflect.Message:
+		populate(v)
+	case protoreflect.EnumNumber:
+		return protoreflect.ValueOfEnum(2)
+	case string:
+		return protoreflect.ValueOf(markup)
+	case bool:
+		return protoreflect.ValueOf(true)
+	case uint32:
+		return protoreflect.ValueOfUint32(2)
+	case uint64:
+		return protoreflect.ValueOfUint64(2)
+	}
+	return zero
+}
+
+func (f *fixture) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return eventStream{events: f.events, done: ctx.Done()}, f.answer(nil, nil)
+}
+
+type eventStream struct {
+	grpc.ClientStream
+	events, done <-chan struct{}
+}
+
+func (eventStream) SendMsg(any) error { return nil }
+func (eventStream) CloseSend() error  { return nil }
+
+func (s eventStream) RecvMsg(any) error {
+	select {
+	case <-s.events:
+		return nil
+	case <-s.done:
+		return context.DeadlineExceeded
+	}
+}
+
+func targetOf(pattern string) string {
+	return strings.NewReplacer("{$}", "", "{name}", url.PathEscape(markup), "{action}", "pause").Replace(pattern)
+}
+
+func expect(t *testing.T, w *httptest.ResponseRecorder, status int, text string) {
+	t.Helper()
+	if w.Code != status || !strings.Contains(w.Body.String(), text) {
+		t.Errorf("got status %d, want %d with %q", w.Code, status, text)
+	}
+}

@@ -1,0 +1,182 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// readinessIntervals is the resolution of the readiness chart.
+	readinessIntervals = 120
+	// maxBars bounds the rows of a bar chart.
+	maxBars = 16
+)
+
+type chartsView struct {
+	Readiness        areaChart
+	Converge, Clocks []bar
+}
+
+func poolCharts(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	machines, errMachines := r.listMachines(ctx, nameOf(pool))
+	events, errEvents := r.listEvents(ctx, nameOf(pool), "")
+	clocks, errClocks := r.pools.MeasureClocks(ctx, &provisionrv1.MeasureClocksRequest{Pool: nameOf(pool)})
+	p.view, p.Refresh = "charts", periodically()
+	p.Data = chartsView{readinessChart(machines, events, time.Now()), convergeTimes(events), clockOffsets(clocks.GetClocks())}
+	return cmp.Or(errMachines, errEvents, errClocks)
+}
+
+// phaseEntered returns the phase that a machine entered with an event, or unspecified for other events.
+func phaseEntered(e *provisionrv1.Event) provisionrv1.Phase {
+	switch e.GetReason() {
+	case "MachineCreated":
+		return provisionrv1.Phase_PHASE_PENDING
+	case "MachineLaunching":
+		return provisionrv1.Phase_PHASE_LAUNCHING
+	case "MachineBooting":
+		return provisionrv1.Phase_PHASE_BOOTING
+	case "MachineJoining", "MachineJoined":
+		return provisionrv1.Phase_PHASE_JOINING
+	case "MachineConverging", "MachineConnected":
+		return provisionrv1.Phase_PHASE_CONVERGING
+	case "MachineReady":
+		return provisionrv1.Phase_PHASE_READY
+	case "MachineDegraded":
+		return provisionrv1.Phase_PHASE_DEGRADED
+	case "MachineUnreachable":
+		return provisionrv1.Phase_PHASE_UNREACHABLE
+	case "MachineFailed":
+		return provisionrv1.Phase_PHASE_FAILED
+	case "MachineDraining", "MachineTerminating", "MachineGone":
+		return provisionrv1.Phase_PHASE_GONE
+	}
+	return provisionrv1.Phase_PHASE_UNSPECIFIED
+}
+
+// readinessChart covers the time since the oldest event, up to a day.
+func readinessChart(machines []*provisionrv1.Machine, events []*provisionrv1.Event, now time.Time) areaChart {
+	span := time.Minute
+	if len(events) > 0 {
+		span = max(span, min(day, now.Sub(events[0].GetTime().AsTime())))
+	}
+	return newAreaChart("Ready machines", readiness(machines, events, now.Add(-span), span/readinessIntervals, readinessIntervals), span)
+}
+
+// readiness replays events, and returns the lowest number of ready machines in each of n intervals, followed by the current number.
+// Taking the lowest keeps short outages visible.
+func readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, start time.Time, interval time.Duration, n int) []uint64 {
+	ready := map[string]bool{}
+	set := func(id string, is bool) {
+		if is {
+			ready[id] = true
+		} else {
+			delete(ready, id)
+		}
+	}
+	for _, m := range machines {
+		set(nameOf(m), m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY)
+	}
+	current := len(ready)
+	events = filter(events, func(e *provisionrv1.Event) bool { return phaseEntered(e) != provisionrv1.Phase_PHASE_UNSPECIFIED })
+	// A machine counts as ready at first if its oldest event takes it out of service.
+	for _, e := range slices.Backward(events) {
+		phase := phaseEntered(e)
+		set(e.GetMachine(), phase > provisionrv1.Phase_PHASE_READY && phase != provisionrv1.Phase_PHASE_FAILED)
+	}
+	replay := func(until time.Time) uint64 {
+		lowest := len(ready)
+		for ; len(events) > 0 && events[0].GetTime().AsTime().Before(until); events = events[1:] {
+			set(events[0].GetMachine(), phaseEntered(events[0]) == provisionrv1.Phase_PHASE_READY)
+			lowest = min(lowest, len(ready))
+		}
+		return uint64(lowest)
+	}
+	replay(start)
+	var values []uint64
+	for i := range n {
+		values = append(values, replay(start.Add(time.Duration(i+1)*interval)))
+	}
+	return append(values, uint64(current))
+}
+
+// bootTimeline returns the phases of one machine from its creation until it was first ready, or nothing if its creation is no longer
+// among the events.
+func bootTimeline(events []*provisionrv1.Event, now time.Time) []bar {
+	if len(events) == 0 || phaseEntered(events[0]) != provisionrv1.Phase_PHASE_PENDING {
+		return nil
+	}
+	start, reached := events[0].GetTime().AsTime(), provisionrv1.Phase_PHASE_PENDING
+	var bars []bar
+	var total time.Duration
+	end := func(at time.Time, tone string) {
+		took := max(0, at.Sub(start)-total)
+		bars = append(bars, bar{Label: word(reached), Value: duration(took), Tone: tone, from: total, to: total + took})
+		total += took
+	}
+	outcome := "busy"
+	for _, e := range events {
+		if phase := phaseEntered(e); phase == provisionrv1.Phase_PHASE_READY || phase >= provisionrv1.Phase_PHASE_GONE {
+			now, outcome = e.GetTime().AsTime(), tone(word(phase))
+			break
+		} else if phase > reached && phase < provisionrv1.Phase_PHASE_READY {
+			end(e.GetTime().AsTime(), "busy")
+			reached = phase
+		}
+	}
+	end(now, "busy")
+	return placeBars(append(bars, bar{Label: "total", Value: duration(total), Tone: outcome, to: total}), 0, total)
+}
+
+// convergeTimes returns how long the latest first convergences and rollout turns took, newest first.
+func convergeTimes(events []*provisionrv1.Event) []bar {
+	type key struct{ machine, kind string }
+	began := map[key]time.Time{}
+	var bars []bar
+	for _, e := range events {
+		k := key{e.GetMachine(), "first boot"}
+		if strings.HasPrefix(e.GetReason(), "Turn") {
+			k.kind = "turn"
+		}
+		switch e.GetReason() {
+		case "MachineConnected", "TurnBegun":
+			began[k] = e.GetTime().AsTime()
+		case "MachineReady", "TurnEnded":
+			if start, ok := began[k]; ok {
+				took := max(0, e.GetTime().AsTime().Sub(start))
+				bars = append(bars, bar{Label: e.GetSlot() + " · " + k.kind, Value: duration(took), Tone: "busy", to: took})
+				delete(began, k)
+			}
+		}
+	}
+	bars = head(reversed(bars), maxBars)
+	var longest time.Duration
+	for _, b := range bars {
+		longest = max(longest, b.to)
+	}
+	return placeBars(bars, 0, longest)
+}
+
+// clockOffsets draws the largest offsets as ranges of uncertainty around zero, on an axis of at least ±100 ms.
+func clockOffsets(clocks []*provisionrv1.ClockOffset) []bar {
+	clocks = slices.SortedStableFunc(slices.Values(clocks), func(a, b *provisionrv1.ClockOffset) int {
+		// Only what exceeds the uncertainty counts, so that noise does not reorder the rows.
+		certain := func(c *provisionrv1.ClockOffset) time.Duration {
+			return max(0, c.GetOffset().AsDuration().Abs()-c.GetUncertainty().AsDuration())
+		}
+		return cmp.Compare(certain(b), certain(a))
+	})
+	var bars []bar
+	limit := 100 * time.Millisecond
+	for _, c := range head(clocks, maxBars) {
+		offset, margin := c.GetOffset().AsDuration(), c.GetUncertainty().AsDuration()
+		value := duration(offset) + " ± " + duration(margin)
+		bars = append(bars, bar{Label: c.GetMachine(), Value: value, Tone: "busy", from: offset - margin, to: offset + margin})
+		limit = max(limit, offset.Abs()+margin)
+	}
+	return placeBars(bars, -limit, limit)
+}

@@ -1,0 +1,47 @@
+package console
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// ledgerTimeout bounds the wait for one provider's listing.
+const ledgerTimeout = 20 * time.Second
+
+// providerLedger compares one provider's instances with the cluster's records.
+type providerLedger struct {
+	Name string
+	// Verdicts counts the entries by verdict.
+	Verdicts map[string]int
+	Entries  paged[*provisionrv1.AuditEntry]
+	Error    error
+}
+
+func ledgerPage(ctx context.Context, r *request) (*page, error) {
+	providers, err := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+	ledgers := make([]providerLedger, len(providers.GetProviders()))
+	var group sync.WaitGroup
+	for i, name := range namesOf(providers.GetProviders()) {
+		group.Go(func() { ledgers[i] = r.ledgerOf(ctx, name) })
+	}
+	group.Wait()
+	return &page{
+		view: "ledger", Title: "Cloud ledger", Subtitle: "The instances that each provider reports, against the cluster's records",
+		Command: command("audit cloud"), Data: ledgers,
+	}, err
+}
+
+func (r *request) ledgerOf(ctx context.Context, provider string) providerLedger {
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
+	defer cancel()
+	audit, err := r.infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: provider})
+	entries := firstIf(audit.GetEntries(), func(e *provisionrv1.AuditEntry) bool { return e.GetVerdict() != "matched" })
+	l := providerLedger{Name: provider, Verdicts: map[string]int{}, Entries: paginate(r.URL, provider, entries), Error: err}
+	for _, e := range entries {
+		l.Verdicts[e.GetVerdict()]++
+	}
+	return l
+}

@@ -1,0 +1,109 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// machineTab returns a handler that builds the head of a machine's page, and lets fill add the rest.
+func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *page) error) handler {
+	return func(ctx context.Context, r *request) (*page, error) {
+		m, err := r.getMachine(ctx)
+		if err != nil {
+			return nil, err
+		}
+		pool, base := m.GetSpec().GetPool(), "/machines/"+r.name()
+		p := &page{
+			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: word(m.GetStatus().GetPhase()),
+			Parents: poolParents(pool), Refresh: onEvents(pool),
+			Tabs: append(tabs(base, "Summary", "Proofs", "Resources", "Events"),
+				r.offer(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),
+			Actions: r.offer(provisionrv1.MachineService_ReplaceMachine_FullMethodName, pool, machineActions(m)...),
+		}
+		return p, fill(ctx, r, m, p)
+	}
+}
+
+func (r *request) getMachine(ctx context.Context) (*provisionrv1.Machine, error) {
+	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: r.name(), Consistency: local})
+}
+
+func machineActions(m *provisionrv1.Machine) []link {
+	switch m.GetStatus().GetPhase() {
+	case provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE:
+		return nil
+	}
+	base := "/machines/" + nameOf(m)
+	replace := link{Text: "Replace", URL: base + "/replace"}
+	if m.GetStatus().GetReplace() != "" {
+		replace = link{Text: "Cancel replacement", URL: base + "/keep"}
+	}
+	return []link{{Text: "Reboot", URL: base + "/reboot"}, replace, {Text: "Drain and remove", URL: base + "/drain"}}
+}
+
+type machineView struct {
+	Machine  *provisionrv1.Machine
+	Why      *provisionrv1.MachineExplanation
+	Failures []evidence
+	Boot     []bar
+	Tasks    []task
+}
+
+// A task is a machine's part in a workflow step.
+type task struct {
+	*provisionrv1.MachineRun
+	Run, StepName string
+}
+
+func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
+	why, errWhy := r.machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
+	proofs, errProofs := r.evidenceOf(ctx, m)
+	events, errEvents := r.listEvents(ctx, m.GetSpec().GetPool(), nameOf(m))
+	tasks, errTasks := r.tasksOf(ctx, m)
+	p.view, p.Command = "machine", command("why", m.GetSpec().GetSlot())
+	p.Data = machineView{Machine: m, Why: why, Failures: filter(proofs, evidence.failed), Boot: bootTimeline(events, time.Now()), Tasks: tasks}
+	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
+}
+
+// tasksOf returns a machine's latest ten tasks in recent runs.
+func (r *request) tasksOf(ctx context.Context, m *provisionrv1.Machine) ([]task, error) {
+	if !r.may(provisionrv1.WorkflowService_ListWorkflowRuns_FullMethodName, "") {
+		return nil, nil
+	}
+	runs, err := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Consistency: local})
+	var tasks []task
+	for _, run := range runs.GetRuns() {
+		for _, step := range slices.Backward(run.GetSteps()) {
+			for _, part := range step.GetMachines() {
+				if part.GetId() == nameOf(m) {
+					tasks = append(tasks, task{part, nameOf(run), step.GetName()})
+				}
+			}
+		}
+	}
+	return head(tasks, 10), err
+}
+
+func machineResources(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
+	list, err := r.machines.ListResources(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
+	notable := func(s *provisionrv1.ResourceStatus) bool { return s.GetError() != "" || s.GetDiffers() || s.GetDrift() }
+	changed := func(s *provisionrv1.ResourceStatus) bool { return s.GetAt() != nil }
+	p.view, p.Data, p.Error = "resources", firstIf(firstIf(list.GetResources(), changed), notable), err
+	p.Refresh, p.Command = periodically(), command("plan --machines", m.GetSpec().GetPool())
+	return nil
+}
+
+func machineConsole(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
+	tail, err := r.machines.GetConsole(ctx, &provisionrv1.GetConsoleRequest{Name: nameOf(m)})
+	if errs.Is(err, errs.Denied) {
+		return err
+	}
+	p.view, p.Data, p.Error = "console", tail.GetConsole(), err
+	p.Refresh, p.Command = refresh{}, command("console", m.GetSpec().GetSlot())
+	return nil
+}

@@ -1,0 +1,89 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+type namesView struct {
+	Zones []*provisionrv1.Zone
+	// Serials holds the SOA serial of each zone, by domain.
+	Serials map[string]string
+	Hosts   paged[hostNames]
+	Others  paged[*provisionrv1.Record]
+	Query   string
+}
+
+// hostNames holds both directions of one address.
+type hostNames struct {
+	Address netip.Addr
+	// Forward are the names that resolve to the address, and Reverse is the name that it resolves to.
+	Forward []string
+	Reverse string
+}
+
+// Agrees reports whether the reverse name leads back to the address.
+func (h hostNames) Agrees() bool { return slices.Contains(h.Forward, h.Reverse) }
+
+func namesPage(ctx context.Context, r *request) (*page, error) {
+	zones, errZones := r.infra.ListZones(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+	records, errRecords := r.infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Consistency: local})
+	v := namesView{Zones: zones.GetZones(), Serials: map[string]string{}, Query: r.FormValue("q")}
+	hosts, others := pairRecords(records.GetRecords())
+	for _, record := range others {
+		if fields := strings.Fields(record.GetData()); record.GetType() == "SOA" && len(fields) > 2 {
+			v.Serials[strings.TrimSuffix(record.GetName(), ".")] = fields[2]
+		}
+	}
+	v.Hosts = paginate(r.URL, "page", filter(hosts, func(h hostNames) bool {
+		return matches(v.Query, h.Address.String(), h.Reverse) || matches(v.Query, h.Forward...)
+	}))
+	v.Others = paginate(r.URL, "others", filter(others, func(o *provisionrv1.Record) bool { return matches(v.Query, o.GetName(), o.GetType(), o.GetData()) }))
+	return &page{
+		view: "names", Title: "Names", Subtitle: "What the cluster's DNS servers answer",
+		Command: command("dns records"), Refresh: periodically(), Data: v,
+	}, cmp.Or(errZones, errRecords)
+}
+
+// pairRecords joins address records with their PTR records, and returns the remaining records separately.
+func pairRecords(records []*provisionrv1.Record) ([]hostNames, []*provisionrv1.Record) {
+	forward, pointers := map[netip.Addr][]string{}, map[string]*provisionrv1.Record{}
+	paired := map[*provisionrv1.Record]bool{}
+	for _, record := range records {
+		name := strings.TrimSuffix(record.GetName(), ".")
+		switch record.GetType() {
+		case "A", "AAAA":
+			if address, err := netip.ParseAddr(record.GetData()); err == nil {
+				forward[address], paired[record] = append(forward[address], name), true
+			}
+		case "PTR":
+			// A classless zone (RFC 2317) has an extra label after the last octet.
+			if labels := strings.Split(name, "."); len(labels) == 7 {
+				name = strings.Join(slices.Delete(labels, 1, 2), ".")
+			}
+			pointers[name] = record
+		}
+	}
+	var hosts []hostNames
+	for _, address := range slices.SortedFunc(maps.Keys(forward), netip.Addr.Compare) {
+		pointer := pointers[reverseName(address)]
+		paired[pointer] = true
+		hosts = append(hosts, hostNames{address, forward[address], strings.TrimSuffix(pointer.GetData(), ".")})
+	}
+	return hosts, filter(records, func(record *provisionrv1.Record) bool { return !paired[record] })
+}
+
+// reverseName returns the owner of an address's PTR record (RFC 1035 section 3.5, RFC 3596 section 2.5).
+func reverseName(address netip.Addr) string {
+	if address.Is4() {
+		return strings.Join(reversed(strings.Split(address.String(), ".")), ".") + ".in-addr.arpa"
+	}
+	return strings.Join(reversed(strings.Split(hex.EncodeToString(address.AsSlice()), "")), ".") + ".ip6.arpa"
+}

@@ -1,0 +1,61 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// maxCardCells bounds the machines that a pool's card draws one by one.
+const maxCardCells = 24
+
+type overviewView struct {
+	Concerns  paged[concern]
+	Pools     paged[poolCard]
+	Readiness areaChart
+	Events    []*provisionrv1.Event
+}
+
+type poolCard struct {
+	*provisionrv1.Pool
+	Cells  []cell
+	Phases []phaseShare
+}
+
+func overviewPage(ctx context.Context, r *request) (*page, error) {
+	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	machines, errMachines := r.listMachines(ctx, "")
+	events, errEvents := r.listEvents(ctx, "", "")
+	concerns, errConcerns := r.clusterConcerns(ctx)
+	if err := cmp.Or(errPools, errMachines, errEvents, errConcerns); err != nil {
+		return nil, err
+	}
+	byPool := map[string][]*provisionrv1.Machine{}
+	for _, m := range machines {
+		byPool[m.GetSpec().GetPool()] = append(byPool[m.GetSpec().GetPool()], m)
+	}
+	var cards []poolCard
+	for _, pool := range pools.GetPools() {
+		own := byPool[nameOf(pool)]
+		rollout, err := r.openRollout(ctx, pool)
+		if err != nil {
+			return nil, err
+		}
+		concerns = append(concerns, poolConcerns(pool, rollout, own, time.Now())...)
+		card := poolCard{Pool: pool, Phases: phaseShares(own)}
+		if len(own) <= maxCardCells {
+			card.Cells = cells(pool, own)
+		}
+		cards = append(cards, card)
+	}
+	return &page{
+		view: "overview", Title: "Overview", Subtitle: count(len(machines), "machine") + " in " + count(len(cards), "pool"),
+		Command: command("get pools"), Refresh: onEvents(""),
+		Data: overviewView{
+			Concerns: paginate(r.URL, "concerns", concerns), Pools: paginate(r.URL, "page", cards),
+			Readiness: readinessChart(machines, events, time.Now()), Events: reversed(events[max(0, len(events)-6):]),
+		},
+	}, nil
+}

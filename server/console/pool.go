@@ -1,0 +1,129 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// maxCells bounds the grid of a pool's machines.
+	maxCells = 1000
+	// notReady is the phase filter that selects all phases but ready.
+	notReady = "not-ready"
+)
+
+func poolParents(pool string) []link {
+	return []link{{Text: "Overview", URL: "/"}, {Text: pool, URL: "/pools/" + pool}}
+}
+
+// poolTab returns a handler that builds the head of a pool's page, and lets fill add the rest.
+func poolTab(fill func(context.Context, *request, *provisionrv1.Pool, *page) error) handler {
+	return func(ctx context.Context, r *request) (*page, error) {
+		pool, err := r.getPool(ctx, r.name())
+		if err != nil {
+			return nil, err
+		}
+		name, system := nameOf(pool), pool.GetSpec().GetOs()
+		base := "/pools/" + name
+		p := &page{
+			Title: name, State: pool.GetStatus().GetState(), Parents: poolParents(name)[:1], Refresh: onEvents(name),
+			Subtitle: fmt.Sprintf("%d of %d ready · %s %s · generation %d", pool.GetStatus().GetReady(), pool.GetSpec().GetSize(),
+				system.GetDistribution(), system.GetRelease(), pool.GetMetadata().GetGeneration()),
+			Tabs:    tabs(base, "Machines", "Rollout", "Proofs", "Revisions", "Charts", "Events"),
+			Actions: r.offer(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"}),
+		}
+		return p, fill(ctx, r, pool, p)
+	}
+}
+
+// tabs links the first tab to base, and the others to their names below it.
+func tabs(base, first string, others ...string) []link {
+	links := []link{{Text: first, URL: base}}
+	for _, name := range others {
+		links = append(links, link{Text: name, URL: base + "/" + strings.ToLower(name)})
+	}
+	return links
+}
+
+func (r *request) getPool(ctx context.Context, name string) (*provisionrv1.Pool, error) {
+	return r.pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: local})
+}
+
+func (r *request) listMachines(ctx context.Context, pool string) ([]*provisionrv1.Machine, error) {
+	list, err := r.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool, Consistency: local})
+	return sortedBySlot(list.GetMachines()), err
+}
+
+type poolView struct {
+	Pool         *provisionrv1.Pool
+	Concerns     []concern
+	Rollout      *rolloutView
+	Phases       []phaseShare
+	Cells        []cell
+	Machines     paged[*provisionrv1.Machine]
+	Query, Phase string
+}
+
+func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	machines, errMachines := r.listMachines(ctx, nameOf(pool))
+	rollout, errRollout := r.openRollout(ctx, pool)
+	v := poolView{
+		Pool: pool, Concerns: poolConcerns(pool, nil, machines, time.Now()), Phases: phaseShares(machines),
+		Query: r.FormValue("q"), Phase: r.FormValue("phase"),
+	}
+	if rollout != nil {
+		v.Rollout = r.describeRollout(pool, rollout)
+	}
+	machines = filter(machines, func(m *provisionrv1.Machine) bool {
+		phase := m.GetStatus().GetPhase()
+		return (v.Phase == "" || v.Phase == word(phase) || v.Phase == notReady && phase != provisionrv1.Phase_PHASE_READY) && machineMatches(v.Query, m)
+	})
+	v.Cells, v.Machines = cells(pool, head(machines, maxCells)), paginate(r.URL, "page", machines)
+	p.view, p.Data, p.Command = "pool", v, command("describe pool", nameOf(pool))
+	return cmp.Or(errMachines, errRollout)
+}
+
+// A cell is one machine in a grid.
+type cell struct{ ID, Label, Class string }
+
+func cells(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) []cell {
+	all := make([]cell, len(machines))
+	for i, m := range machines {
+		phase := word(m.GetStatus().GetPhase())
+		all[i] = cell{nameOf(m), m.GetSpec().GetSlot() + ": " + phase, tone(phase)}
+		if proven := m.GetStatus().GetProvenGeneration(); phase == "ready" && proven < pool.GetMetadata().GetGeneration() {
+			all[i].Label += fmt.Sprint(", still on generation ", proven)
+			all[i].Class += " behind"
+		}
+	}
+	return all
+}
+
+// phaseShare is the machines in one phase, as a segment of a bar. X and Width are percentages.
+type phaseShare struct {
+	Phase    string
+	Count    int
+	X, Width float64
+}
+
+func phaseShares(machines []*provisionrv1.Machine) []phaseShare {
+	counts := map[provisionrv1.Phase]int{}
+	for _, m := range machines {
+		counts[m.GetStatus().GetPhase()]++
+	}
+	var shares []phaseShare
+	x := 0.0
+	for _, phase := range firstIf(slices.Sorted(maps.Keys(counts)), func(p provisionrv1.Phase) bool { return p == provisionrv1.Phase_PHASE_READY }) {
+		width := percent(counts[phase], len(machines))
+		shares = append(shares, phaseShare{word(phase), counts[phase], x, width})
+		x += width
+	}
+	return shares
+}

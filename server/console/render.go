@@ -1,0 +1,137 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"embed"
+	"fmt"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+//go:embed assets templates
+var files embed.FS
+
+// page is what a handler returns: either a redirect, or a view with its data and the parts that all pages share.
+type page struct {
+	// view names a file in templates/.
+	view string
+	// status is the HTTP status. Default: 200.
+	status   int
+	redirect string
+
+	Title, Subtitle string
+	// State is shown as a badge beside the title.
+	State string
+	// Parents lead from a section of the navigation to this page.
+	Parents       []link
+	Tabs, Actions []link
+	// Command shows or does the same in a terminal.
+	Command string
+	// Notice reports a success, and Error a failure.
+	Notice  string
+	Error   error
+	Refresh refresh
+	Data    any
+}
+
+type link struct {
+	Text, URL string
+	Primary   bool
+}
+
+// frame is what surrounds the page for a caller who is signed in.
+type frame struct {
+	Cluster    *provisionrv1.GetClusterResponse
+	Leaderless bool
+	Navigation []link
+	User       string
+	Role       provisionrv1.Role
+	CanSignOut bool
+}
+
+// document is the data of the layout template.
+type document struct {
+	Page  *page
+	Frame *frame
+	URL   *url.URL
+	// Section is the URL of the current entry of the navigation.
+	Section      string
+	Theme, Times string
+	Now          time.Time
+}
+
+func errorPage(err error) *page {
+	status := errs.KindOf(err).HTTPStatus()
+	return &page{view: "error", status: status, Title: cmp.Or(http.StatusText(status), "Error"), Error: err}
+}
+
+// views holds each view's template, combined with the shared ones, by file name.
+type views map[string]*template.Template
+
+func parseViews() (views, error) {
+	shared, err := template.New("").Funcs(templateFuncs()).ParseFS(files, "templates/shared/*.html")
+	if err != nil {
+		return nil, err
+	}
+	names, err := fs.Glob(files, "templates/*.html")
+	if err != nil {
+		return nil, err
+	}
+	all := views{}
+	for _, name := range names {
+		t, err := shared.Clone()
+		if err != nil {
+			return nil, err
+		}
+		if all[name], err = t.ParseFS(files, name); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// render sends a page. The frame is nil if nobody is signed in.
+func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *frame) {
+	d := document{
+		Page: p, Frame: f, URL: r.URL, Section: r.URL.Path,
+		Theme: cookie(r, themeCookie), Times: cookie(r, timesCookie), Now: time.Now().UTC(),
+	}
+	if len(p.Parents) > 0 {
+		d.Section = p.Parents[0].URL
+	}
+	// A refresh in another tab must not take the notice.
+	if notice := cookie(r, noticeCookie); notice != "" && r.Header.Get("Sec-Fetch-Dest") != "empty" {
+		p.Notice = notice
+		clearCookie(w, r, noticeCookie)
+	}
+	var body bytes.Buffer
+	if err := c.views["templates/"+p.view+".html"].ExecuteTemplate(&body, "layout", d); err != nil {
+		c.Logger.Error("cannot render a page", "view", p.view, "error", err)
+		http.Error(w, "internal error: the server's log has the cause", http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(cmp.Or(p.status, http.StatusOK))
+	_, _ = body.WriteTo(w) // A failure means that the browser is gone.
+}
+
+// serveAsset sends a style sheet, script or image, which the browser revalidates by its hash.
+func serveAsset(w http.ResponseWriter, r *http.Request) {
+	name := r.PathValue("name")
+	data, err := files.ReadFile("assets/" + name)
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("ETag", fmt.Sprintf(`"%.8x"`, sha256.Sum256(data)))
+	w.Header().Set("Cache-Control", "no-cache")
+	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(data))
+}

@@ -1,0 +1,128 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+const (
+	// local is the consistency of a page's reads. One read through the leader precedes them, in [request.synchronise].
+	local = provisionrv1.Consistency_CONSISTENCY_STALE
+	// leaderTimeout is how long a page waits for the leader before it shows this server's own state.
+	leaderTimeout = 3 * time.Second
+	// pageTimeout bounds all calls of one request.
+	pageTimeout = time.Minute
+)
+
+// A handler builds a page.
+type handler func(context.Context, *request) (*page, error)
+
+// request is a request of a caller who is signed in.
+type request struct {
+	*console
+	*http.Request
+	session *auth.Session
+	info    *provisionrv1.GetClusterResponse
+	// leaderless is true if the state may be old because no leader answered.
+	leaderless bool
+}
+
+// serve authenticates the caller, builds the page and sends it.
+func (c *console) serve(build handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		session, err := c.authenticate(req)
+		if err != nil {
+			c.askToSignIn(w, req, err)
+			return
+		}
+		ctx, cancel := context.WithTimeout(auth.NewContext(req.Context(), session), pageTimeout)
+		defer cancel()
+		if address, err := netip.ParseAddrPort(req.RemoteAddr); err == nil {
+			ctx = peer.NewContext(ctx, &peer.Peer{Addr: net.TCPAddrFromAddrPort(address)}) // Approvals record it.
+		}
+		r := &request{console: c, Request: req, session: session}
+		var p *page
+		if err = r.synchronise(ctx); err == nil {
+			p, err = build(ctx, r)
+		}
+		if errs.Is(err, errs.Unauthenticated) {
+			if _, ended := c.authenticate(req); ended != nil {
+				c.askToSignIn(w, req, ended)
+				return
+			}
+		}
+		if err != nil {
+			p = errorPage(err)
+		}
+		if p.redirect == "" {
+			c.render(w, req, p, r.frame())
+			return
+		}
+		if p.Notice != "" {
+			setCookie(w, req, noticeCookie, p.Notice, time.Minute)
+		}
+		http.Redirect(w, req, p.redirect, http.StatusSeeOther)
+	}
+}
+
+// synchronise lets this server catch up with the leader. Without one it carries on, because people need the console most in an outage.
+func (r *request) synchronise(ctx context.Context) (err error) {
+	limited, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	r.info, err = r.cluster.GetCluster(limited, &provisionrv1.GetClusterRequest{})
+	if r.leaderless = errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Timeout); r.leaderless {
+		r.info, err = r.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: local})
+	}
+	return err
+}
+
+func (r *request) frame() *frame {
+	return &frame{
+		Cluster: r.info, Leaderless: r.leaderless, Navigation: r.navigation(),
+		User: cmp.Or(r.session.Person, r.session.Caller.GetName()), Role: r.session.Caller.GetRole(),
+		CanSignOut: cookie(r.Request, sessionCookie) != "",
+	}
+}
+
+// name returns the name of the object that the path refers to.
+func (r *request) name() string { return strings.ToValidUTF8(r.PathValue("name"), "\uFFFD") }
+
+// number returns a required numeric form field.
+func (r *request) number(field string) (uint64, error) {
+	n, err := strconv.ParseUint(strings.TrimSpace(r.FormValue(field)), 10, 32)
+	if err != nil {
+		return 0, errs.New(errs.Invalid, "%s must be a whole number that is not negative", field)
+	}
+	return n, nil
+}
+
+// optionalNumber returns a numeric form field, or 0 if it is empty.
+func (r *request) optionalNumber(field string) (uint64, error) {
+	if r.FormValue(field) == "" {
+		return 0, nil
+	}
+	return r.number(field)
+}
+
+// may reports whether the caller may call a method on a pool or, if pool is empty, on the whole cluster.
+func (r *request) may(method, pool string) bool { return r.Door.May(r.session, method, pool) }
+
+// offer returns the links if the caller may call the method that they lead to.
+func (r *request) offer(method, pool string, links ...link) []link {
+	if !r.may(method, pool) {
+		return nil
+	}
+	return links
+}

@@ -1,0 +1,138 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+)
+
+// maxWaves bounds the waves that are drawn. The last one stands for all the rest.
+const maxWaves = 8
+
+type rolloutView struct {
+	Status  *provisionrv1.RolloutStatus
+	Waves   []wave
+	Actions []link
+	// Interrupts counts the machines by what the change interrupts on them.
+	Interrupts map[string]int
+	Machines   paged[*provisionrv1.RolloutMachine]
+	Diff       []*provisionrv1.FieldChange
+}
+
+type wave struct {
+	Name       string
+	Done, Size int
+}
+
+func (r *request) getRollout(ctx context.Context, pool string) (*provisionrv1.RolloutStatus, error) {
+	return r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Consistency: local})
+}
+
+// openRollout returns a pool's rollout, or nil if no change is under way or stopped.
+func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*provisionrv1.RolloutStatus, error) {
+	// GetRollout reads all events, which an overview of many idle pools should not pay for.
+	if own := pool.GetRollout(); pool.GetStatus().GetReady() == pool.GetSpec().GetSize() && own.GetPaused() == "" && own.GetHalted() == "" {
+		return nil, nil
+	}
+	status, err := r.getRollout(ctx, nameOf(pool))
+	if errs.Is(err, errs.NotFound) || err == nil && status.GetProven() == status.GetGeneration() && !waitsForPerson(status) {
+		return nil, nil
+	}
+	return status, err
+}
+
+func waitsForPerson(s *provisionrv1.RolloutStatus) bool {
+	return s.GetAsks() || s.GetState() == "halted" || s.GetState() == "paused"
+}
+
+func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.RolloutStatus) *rolloutView {
+	base := "/pools/" + nameOf(pool)
+	actions := []link{{Text: "Pause", URL: base + "/pause"}}
+	if waitsForPerson(status) {
+		actions[0] = link{Text: "Resume", URL: base + "/resume", Primary: status.GetState() != "halted"}
+	}
+	if status.GetGeneration() > 1 {
+		actions = append(actions, link{Text: "Undo", URL: base + "/undo", Primary: status.GetState() == "halted"})
+	}
+	v := &rolloutView{
+		Status: status, Interrupts: map[string]int{},
+		Waves:   waves(pool.GetSpec().GetRollout().GetWaves(), int(status.GetSize()), int(status.GetDone())),
+		Actions: r.offer(provisionrv1.RolloutService_PauseRollout_FullMethodName, nameOf(pool), actions...),
+	}
+	for _, m := range status.GetMachines() {
+		if m.GetState() == "turn" || m.GetState() == "waiting" {
+			v.Interrupts[m.GetReason()]++
+		}
+	}
+	return v
+}
+
+// waves distributes the machines that are done over the waves of a policy.
+func waves(policy []string, size, done int) []wave {
+	var all []wave
+	for from := 0; from < size; {
+		name, to := fmt.Sprint("Wave ", len(all)+1), change.UpTo(policy, size, from)
+		if len(all) == maxWaves-1 && to < size {
+			name, to = "Later waves", size
+		}
+		all = append(all, wave{name, max(0, min(done, to)-from), to - from})
+		from = to
+	}
+	return all
+}
+
+// generationDiff returns what a generation changed, or nothing if its predecessor is not stored.
+func (r *request) generationDiff(ctx context.Context, pool string, generation uint64) ([]*provisionrv1.FieldChange, error) {
+	if generation <= 1 {
+		return nil, nil
+	}
+	diff, err := r.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: pool, To: generation, Consistency: local})
+	if errs.Is(err, errs.NotFound) {
+		return nil, nil
+	}
+	return diff.GetFields(), err
+}
+
+func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	status, err := r.getRollout(ctx, nameOf(pool))
+	if err != nil {
+		return err
+	}
+	v := r.describeRollout(pool, status)
+	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
+	v.Machines = paginate(r.URL, "page", firstIf(status.GetMachines(), active))
+	v.Diff, err = r.generationDiff(ctx, nameOf(pool), status.GetGeneration())
+	p.view, p.Data, p.Command = "rollout", v, command("rollout status", nameOf(pool))
+	return err
+}
+
+type revisionsView struct {
+	Revisions paged[*provisionrv1.RevisionInfo]
+	Selected  uint64
+	Diff      []*provisionrv1.FieldChange
+	Actions   []link
+}
+
+func poolRevisions(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	name, current := nameOf(pool), pool.GetMetadata().GetGeneration()
+	selected, err := r.optionalNumber("generation")
+	if err != nil {
+		return err
+	}
+	list, err := r.rollouts.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: name, Consistency: local})
+	if err != nil {
+		return err
+	}
+	v := revisionsView{Revisions: paginate(r.URL, "page", list.GetRevisions()), Selected: cmp.Or(selected, current)}
+	if v.Selected < current {
+		back := link{Text: "Return to this generation", URL: fmt.Sprintf("/pools/%s/undo?to=%d", name, v.Selected)}
+		v.Actions = r.offer(provisionrv1.RolloutService_UndoRollout_FullMethodName, name, back)
+	}
+	v.Diff, err = r.generationDiff(ctx, name, v.Selected)
+	p.view, p.Data, p.Command = "revisions", v, command("rollout history", name)
+	return err
+}

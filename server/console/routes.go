@@ -1,0 +1,94 @@
+package console
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func pages() map[string]handler {
+	return map[string]handler{
+		"/{$}":                       overviewPage,
+		"/pools/{name}":              poolTab(poolMachines),
+		"/pools/{name}/rollout":      poolTab(poolRollout),
+		"/pools/{name}/proofs":       poolTab(poolProofs),
+		"/pools/{name}/revisions":    poolTab(poolRevisions),
+		"/pools/{name}/charts":       poolTab(poolCharts),
+		"/pools/{name}/events":       poolTab(poolEvents),
+		"/machines/{name}":           machineTab(machineSummary),
+		"/machines/{name}/proofs":    machineTab(machineProofs),
+		"/machines/{name}/resources": machineTab(machineResources),
+		"/machines/{name}/console":   machineTab(machineConsole),
+		"/machines/{name}/events":    machineTab(machineEvents),
+		"/workflows":                 workflowsPage,
+		"/runs/{name}":               runPage,
+		"/events":                    eventsPage,
+		"/names":                     namesPage,
+		"/network":                   networkPage,
+		"/cluster":                   clusterPage,
+		"/ledger":                    ledgerPage,
+		"/audit":                     auditPage,
+		"/access":                    accessPage,
+		"/search":                    searchPage,
+	}
+}
+
+func actions() map[string]action {
+	return map[string]action{
+		"/pools/{name}/scale":          {proposeScale, scalePool},
+		"/pools/{name}/pause":          {proposePause, pauseRollout},
+		"/pools/{name}/resume":         {proposeResume, resumeRollout},
+		"/pools/{name}/undo":           {proposeUndo, undoRollout},
+		"/machines/{name}/replace":     {proposeReplace, replaceMachine},
+		"/machines/{name}/keep":        {proposeKeep, keepMachine},
+		"/machines/{name}/drain":       {proposeDrain, drainMachine},
+		"/machines/{name}/reboot":      {proposeReboot, rebootMachine},
+		"/workflows/{name}/start":      {proposeStart, startWorkflow},
+		"/runs/{name}/answer":          {proposeAnswer, answerRun},
+		"/runs/{name}/{action}":        {proposeSteer, steerRun},
+		"/network/vpns/{name}/add":     {proposeAddPeer, addPeer},
+		"/network/peers/{name}/remove": {proposeRemovePeer, removePeer},
+		"/access/tokens/new":           {proposeToken, createToken},
+		"/access/tokens/{name}/revoke": {proposeRevoke, revokeToken},
+	}
+}
+
+func (c *console) routes() http.Handler {
+	mux := http.NewServeMux()
+	for path, show := range pages() {
+		mux.Handle("GET "+path, c.serve(show))
+	}
+	for path, a := range actions() {
+		mux.Handle("GET "+path, c.serve(a.show))
+		mux.Handle("POST "+path, c.serve(a.submit))
+	}
+	mux.HandleFunc("GET /assets/{name}", serveAsset)
+	mux.HandleFunc("GET /changes", c.waitForChange)
+	mux.HandleFunc("POST /preferences", setPreferences)
+	mux.Handle("GET /sign-in", http.RedirectHandler("/", http.StatusSeeOther))
+	mux.HandleFunc("POST /sign-in", c.signInWithToken)
+	mux.HandleFunc("GET /sign-in/oidc", c.beginOIDC)
+	mux.HandleFunc("GET "+callbackPath, c.finishOIDC)
+	mux.HandleFunc("POST /sign-out", c.signOut)
+	mux.HandleFunc("GET /", func(w http.ResponseWriter, r *http.Request) {
+		c.render(w, r, errorPage(errs.New(errs.NotFound, "there is no page at this address")), nil)
+	})
+	return mux
+}
+
+// navigation returns the sections that the caller may open.
+func (r *request) navigation() []link {
+	return slices.Concat(
+		[]link{{Text: "Overview", URL: "/"}},
+		r.offer(provisionrv1.WorkflowService_ListWorkflows_FullMethodName, "", link{Text: "Workflows", URL: "/workflows"}),
+		[]link{{Text: "Events", URL: "/events"}},
+		r.offer(provisionrv1.InfraService_ListRecords_FullMethodName, "", link{Text: "Names", URL: "/names"}),
+		r.offer(provisionrv1.VpnService_ListVpns_FullMethodName, "", link{Text: "Network", URL: "/network"}),
+		r.offer(provisionrv1.ClusterService_ListMembers_FullMethodName, "", link{Text: "Cluster", URL: "/cluster"}),
+		r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Cloud ledger", URL: "/ledger"}),
+		r.offer(provisionrv1.ClusterService_ListAuditRecords_FullMethodName, "", link{Text: "Audit", URL: "/audit"}),
+		r.offer(provisionrv1.AccessService_ListUsers_FullMethodName, "", link{Text: "Users and tokens", URL: "/access"}),
+	)
+}

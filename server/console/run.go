@@ -1,0 +1,117 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// maxOutput bounds the command output on a run's page, in bytes. Further machines link to a page with only their own.
+const maxOutput = 512 << 10
+
+type runView struct {
+	Run    *provisionrv1.WorkflowRun
+	Gate   *provisionrv1.Gate
+	Answer []link
+	Steps  []stepView
+	// Ahead are the steps that have not begun.
+	Ahead []*provisionrv1.WorkflowStep
+	// Only names the machine that is shown. Empty means all.
+	Only       string
+	SeesOutput bool
+}
+
+type stepView struct {
+	*provisionrv1.StepRun
+	Parts paged[*provisionrv1.MachineRun]
+	// Omitted holds the IDs of the machines whose output does not fit.
+	Omitted map[string]bool
+	// Child names the run that the step started, if any.
+	Child string
+}
+
+func (r *request) getRun(ctx context.Context) (*provisionrv1.WorkflowRun, error) {
+	return r.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: r.name(), Wait: durationpb.New(0), Consistency: local})
+}
+
+func currentStep(run *provisionrv1.WorkflowRun) *provisionrv1.StepRun {
+	if steps := run.GetSteps(); len(steps) > 0 {
+		return steps[len(steps)-1]
+	}
+	return nil
+}
+
+// openGate returns the approval that a run waits for, or nil.
+func openGate(run *provisionrv1.WorkflowRun) *provisionrv1.Gate {
+	if run.GetState() != runstate.Waiting {
+		return nil
+	}
+	return currentStep(run).GetGate()
+}
+
+func runPage(ctx context.Context, r *request) (*page, error) {
+	run, err := r.getRun(ctx)
+	if err != nil {
+		return nil, err
+	}
+	v := &runView{Run: run, Gate: openGate(run), Only: r.FormValue("machine"), SeesOutput: r.mayOperate(run.GetSpec().GetRole())}
+	v.addSteps(r.URL)
+	if r.mayOperate(v.Gate.GetApproval().GetRole()) {
+		v.Answer = []link{{Text: "Approve or reject", URL: "/runs/" + nameOf(run) + "/answer", Primary: true}}
+	}
+	p := &page{
+		view: "run", Title: nameOf(run), State: run.GetState(), Subtitle: run.GetSpec().GetDescription(), Parents: workflowParents(),
+		Command: command("workflow show", nameOf(run)), Refresh: onEvents(""), Data: v,
+	}
+	if run.GetState() == runstate.Running || run.GetState() == runstate.Undoing {
+		p.Refresh.Seconds = 1 // Steps advance without events.
+	}
+	if v.SeesOutput {
+		for _, verb := range steeringVerbs(run) {
+			label, _ := describeSteering(verb)
+			p.Actions = append(p.Actions, link{Text: label, URL: "/runs/" + nameOf(run) + "/" + verb})
+		}
+	}
+	return p, nil
+}
+
+func (v *runView) addSteps(u *url.URL) {
+	defined, begun, output := v.Run.GetSpec().GetSteps(), 0, 0
+	for i, step := range v.Run.GetSteps() {
+		begun = max(begun, int(step.GetStep())+1)
+		parts := filter(step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return v.Only == "" || m.GetName() == v.Only })
+		parts = firstIf(parts, func(m *provisionrv1.MachineRun) bool { return unsuccessful(m.GetState()) })
+		s := stepView{StepRun: step, Parts: paginate(u, fmt.Sprint("step", i), parts), Omitted: map[string]bool{}}
+		for _, m := range s.Parts.Rows {
+			for _, result := range m.GetResults() {
+				output += len(result.GetCommand()) + len(result.GetOutput())
+				s.Omitted[m.GetId()] = output > maxOutput && v.Only == ""
+			}
+		}
+		if defined[step.GetStep()].GetWorkflow() != nil {
+			s.Child = step.GetHandle()
+		}
+		v.Steps = append(v.Steps, s)
+	}
+	v.Ahead = defined[begun:]
+}
+
+func unsuccessful(state string) bool { return state == runstate.Failed || state == runstate.Unknown }
+
+// steeringVerbs returns the actions of SteerWorkflowRun that apply to a run in its state.
+func steeringVerbs(run *provisionrv1.WorkflowRun) []string {
+	switch {
+	case runstate.Final(run.GetState()):
+		return nil
+	case run.GetState() != runstate.Paused:
+		return []string{"pause", "cancel"}
+	case unsuccessful(currentStep(run).GetState()) && run.GetOutcome() == "":
+		return []string{"retry", "skip", "cancel"}
+	}
+	return []string{"resume", "cancel"}
+}

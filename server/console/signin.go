@@ -1,0 +1,120 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+const (
+	callbackPath = "/oidc/callback"
+	// attemptLife is how long a person may stay at the issuer.
+	attemptLife = 10 * time.Minute
+)
+
+var errNoCredential = errors.New("not signed in")
+
+// authenticate accepts the session cookie or, failing that, a client certificate.
+func (c *console) authenticate(r *http.Request) (session *auth.Session, err error) {
+	err = errNoCredential
+	if secret := cookie(r, sessionCookie); secret != "" {
+		session, err = c.Door.AuthenticateToken(secret, r.RemoteAddr)
+	}
+	if err != nil && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		return c.Door.Authenticate(r)
+	}
+	return session, err
+}
+
+type signInView struct {
+	Next, Issuer string
+	// Ended is true if the browser had a session that is no longer valid.
+	Ended bool
+}
+
+// askToSignIn shows the sign-in form in place of the requested page, so that the address stays the same.
+func (c *console) askToSignIn(w http.ResponseWriter, r *http.Request, cause error) {
+	if errs.Is(cause, errs.Unavailable) || errs.Is(cause, errs.Exhausted) {
+		c.render(w, r, errorPage(cause), nil) // The session may still be valid.
+		return
+	}
+	view := signInView{Next: r.URL.RequestURI(), Issuer: c.Sessions.Issuer(), Ended: cookie(r, sessionCookie) != ""}
+	p := &page{view: "sign-in", Title: "Sign in", Data: view}
+	if !view.Ended && !errors.Is(cause, errNoCredential) {
+		p.Error = cause
+	}
+	if r.Method == http.MethodPost {
+		p.status = http.StatusUnauthorized
+	}
+	c.render(w, r, p, nil)
+}
+
+func (c *console) refuseSignIn(w http.ResponseWriter, r *http.Request, next string, err error) {
+	view := signInView{Next: next, Issuer: c.Sessions.Issuer()}
+	c.render(w, r, &page{view: "sign-in", status: errs.KindOf(err).HTTPStatus(), Title: "Sign in", Error: err, Data: view}, nil)
+}
+
+func (c *console) signInWithToken(w http.ResponseWriter, r *http.Request) {
+	token, next := strings.TrimSpace(r.PostFormValue("token")), r.FormValue("next")
+	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+	defer cancel()
+	session, err := c.Sessions.WithToken(ctx, token, r.RemoteAddr)
+	switch errs.KindOf(err) {
+	case "":
+		setCookie(w, r, sessionCookie, session.GetSecret(), day)
+	case errs.Unavailable, errs.Timeout, errs.Unsupported:
+		// No session can be stored without a quorum or during an upgrade. The token stands in for it, and each request checks it.
+		setCookie(w, r, sessionCookie, token, time.Hour)
+	default:
+		c.refuseSignIn(w, r, next, err)
+		return
+	}
+	returnTo(w, next)
+}
+
+func callbackURL(r *http.Request) string { return "https://" + r.Host + callbackPath }
+
+func (c *console) beginOIDC(w http.ResponseWriter, r *http.Request) {
+	issuer, attempt, err := c.Sessions.Begin(r.Context(), callbackURL(r))
+	if err != nil {
+		c.refuseSignIn(w, r, r.FormValue("next"), err)
+		return
+	}
+	setCookie(w, r, attemptCookie, attempt, attemptLife)
+	setCookie(w, r, nextCookie, r.FormValue("next"), attemptLife)
+	http.Redirect(w, r, issuer, http.StatusSeeOther)
+}
+
+func (c *console) finishOIDC(w http.ResponseWriter, r *http.Request) {
+	clearCookie(w, r, attemptCookie)
+	clearCookie(w, r, nextCookie)
+	finish := &provisionrv1.FinishSignInRequest{RedirectUrl: callbackURL(r), Attempt: cookie(r, attemptCookie), Query: r.URL.RawQuery}
+	session, err := c.Sessions.Finish(r.Context(), finish, r.RemoteAddr)
+	if err != nil {
+		c.refuseSignIn(w, r, cookie(r, nextCookie), err)
+		return
+	}
+	setCookie(w, r, sessionCookie, session.GetSecret(), day)
+	returnTo(w, cookie(r, nextCookie))
+}
+
+// signOut ends the session on all servers. The browser forgets it even if that fails.
+func (c *console) signOut(w http.ResponseWriter, r *http.Request) {
+	notice := "You are signed out."
+	if session, err := c.authenticate(r); err == nil {
+		ctx, cancel := context.WithTimeout(auth.NewContext(r.Context(), session), 10*time.Second)
+		defer cancel()
+		if _, err := c.access.EndSession(ctx, &provisionrv1.EndSessionRequest{}); err != nil {
+			notice = "This browser is signed out, but its credential stays valid until it expires: " + err.Error()
+		}
+	}
+	clearCookie(w, r, sessionCookie)
+	setCookie(w, r, noticeCookie, notice, time.Minute)
+	returnTo(w, "/")
+}

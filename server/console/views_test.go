@@ -1,0 +1,112 @@
+package console
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func equal(t *testing.T, got any, want string) {
+	t.Helper()
+	if fmt.Sprint(got) != want {
+		t.Errorf("got  %v\nwant %s", got, want)
+	}
+}
+
+func eventAt(second int64, machine, reason string) *provisionrv1.Event {
+	return &provisionrv1.Event{Time: &timestamppb.Timestamp{Seconds: second}, Machine: machine, Slot: machine, Reason: reason}
+}
+
+func machineIn(name string, phase provisionrv1.Phase) *provisionrv1.Machine {
+	return &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.MachineSpec{Slot: name}, Status: &provisionrv1.MachineStatus{Phase: phase}}
+}
+
+func describeBars(bars []bar) string {
+	var rows []string
+	for _, b := range bars {
+		rows = append(rows, fmt.Sprintf("%s %s at %g+%g", b.Label, b.Value, b.X, b.Width))
+	}
+	return strings.Join(rows, ", ")
+}
+
+func TestReadinessShowsShortOutagesAndOldMachines(t *testing.T) {
+	ready := provisionrv1.Phase_PHASE_READY
+	machines := []*provisionrv1.Machine{machineIn("quiet", ready), machineIn("old", ready), machineIn("new", ready)}
+	events := []*provisionrv1.Event{
+		eventAt(1, "new", "MachineCreated"), eventAt(5, "new", "MachineReady"), eventAt(21, "old", "MachineDegraded"), eventAt(22, "old", "MachineReady"),
+	}
+	equal(t, readiness(machines, events, time.Unix(0, 0), 10*time.Second, 4), "[2 3 2 3 3]")
+}
+
+func TestBootTimesEndWhenTheMachineIsFirstReady(t *testing.T) {
+	events := []*provisionrv1.Event{
+		eventAt(0, "m", "MachineCreated"), eventAt(10, "m", "MachineLaunching"), eventAt(20, "m", "MachineLaunching"),
+		eventAt(60, "m", "MachineConnected"), eventAt(100, "m", "MachineReady"),
+		eventAt(200, "m", "TurnBegun"), eventAt(205, "m", "MachineReady"), eventAt(210, "m", "TurnEnded"),
+	}
+	now := time.Unix(900, 0)
+	equal(t, describeBars(bootTimeline(events, now)), "pending 10 s at 0+10, launching 50 s at 10+50, converging 40 s at 60+40, total 100 s at 0+100")
+	equal(t, bootTimeline(events[1:], now), "[]")
+	equal(t, describeBars(convergeTimes(events)), "m · turn 10 s at 0+25, m · first boot 40 s at 0+100")
+}
+
+func TestWaves(t *testing.T) {
+	equal(t, waves([]string{"1", "50%"}, 10, 3), "[{Wave 1 1 1} {Wave 2 2 5} {Wave 3 0 4}]")
+	equal(t, waves([]string{"1"}, 1000, 10)[maxWaves-1:], "[{Later waves 3 993}]")
+}
+
+func TestConcernsLeadWithTheRolloutAndAreBounded(t *testing.T) {
+	machines := []*provisionrv1.Machine{
+		machineIn("a", provisionrv1.Phase_PHASE_READY), machineIn("b", provisionrv1.Phase_PHASE_DRAINING),
+		machineIn("c", provisionrv1.Phase_PHASE_FAILED), machineIn("d", provisionrv1.Phase_PHASE_BOOTING),
+	}
+	machines = append(machines, slices.Repeat([]*provisionrv1.Machine{machineIn("e", provisionrv1.Phase_PHASE_UNREACHABLE)}, 100)...)
+	var titles []string
+	for _, c := range poolConcerns(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "zk"}}, &provisionrv1.RolloutStatus{State: "halted"}, machines, time.Unix(600, 0)) {
+		titles = append(titles, c.Title)
+	}
+	equal(t, strings.Join(titles, "; "),
+		"The rollout of zk is halted; c failed to start; d is still booting; e does not answer; 99 more machines of zk need attention")
+}
+
+func TestMatrixShowsTheWorstObservationFirst(t *testing.T) {
+	v := newMatrix(&url.URL{}, &provisionrv1.ListProofsResponse{
+		Machines: []*provisionrv1.Machine{machineIn("a", provisionrv1.Phase_PHASE_READY), machineIn("b", provisionrv1.Phase_PHASE_READY)},
+		Proofs: []*provisionrv1.Proof{
+			{Machine: "b", Observer: "a", Assumption: "ssh", State: provisionrv1.ProofState_PROOF_STATE_FAILED},
+			{Machine: "b", Observer: "b", Assumption: "ssh", State: provisionrv1.ProofState_PROOF_STATE_PROVEN},
+		},
+	})
+	equal(t, namesOf(v.Machines.Rows), "[b a]")
+	equal(t, v.Outcomes["b"]["ssh"], "failed")
+}
+
+func TestRecordsArePairedInBothDirections(t *testing.T) {
+	hosts, others := pairRecords([]*provisionrv1.Record{
+		{Name: "a.example.", Type: "A", Data: "192.0.2.10"}, {Name: "10.2.0.192.in-addr.arpa.", Type: "PTR", Data: "a.example."},
+		{Name: "b.example.", Type: "A", Data: "192.0.2.9"}, {Name: "9.0-26.2.0.192.in-addr.arpa.", Type: "PTR", Data: "b.example."},
+		{Name: "c.example.", Type: "AAAA", Data: "::1"}, {Name: "1." + strings.Repeat("0.", 31) + "ip6.arpa.", Type: "PTR", Data: "c.example."},
+		{Name: "7.2.0.192.in-addr.arpa.", Type: "PTR", Data: "stray.example."},
+	})
+	equal(t, hosts, "[{192.0.2.9 [b.example] b.example} {192.0.2.10 [a.example] a.example} {::1 [c.example] c.example}]")
+	equal(t, len(others), "1")
+}
+
+func TestOpenPortsOmitWhatTheCloudBlocks(t *testing.T) {
+	reach := func(from string, port uint32, open bool) *provisionrv1.Reach {
+		return &provisionrv1.Reach{From: from, To: "web", Protocol: "tcp", First: port, Last: port, Open: open, Rule: "r"}
+	}
+	ports := openPorts([]*provisionrv1.Reach{reach("outside", 80, true), reach("db", 80, true), reach("outside", 22, false), reach("db", 22, true)})
+	equal(t, ports, "[{web 22/tcp [r] [db] 22} {web 80/tcp [r] [anyone] 80}]")
+}
+
+func TestAPageBeyondTheEndShowsTheLast(t *testing.T) {
+	equal(t, paginate(&url.URL{RawQuery: "page=9&q=x"}, "page", make([]int, 101)), "{[0] 101 101 101 ?page=2&q=x }")
+}

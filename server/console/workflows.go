@@ -1,0 +1,76 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/schedule"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// maxRuns is the most runs that the API lists.
+	maxRuns = 1000
+	// maxFirings bounds the scheduled runs that are shown.
+	maxFirings = 5
+)
+
+type workflowsView struct {
+	Workflows paged[workflowRow]
+	Runs      paged[*provisionrv1.WorkflowRun]
+	Firings   []firing
+	// Only names the workflow whose runs are shown. Empty means all.
+	Only string
+}
+
+type workflowRow struct {
+	*provisionrv1.WorkflowInfo
+	MayStart bool
+}
+
+type firing struct {
+	Workflow, Schedule string
+	At                 *timestamppb.Timestamp
+}
+
+func workflowParents() []link { return []link{{Text: "Workflows", URL: "/workflows"}} }
+
+func workflowsPage(ctx context.Context, r *request) (*page, error) {
+	v := workflowsView{Only: r.FormValue("workflow")}
+	list, errList := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: local})
+	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: v.Only, Limit: maxRuns, Consistency: local})
+	var rows []workflowRow
+	for _, info := range list.GetWorkflows() {
+		rows = append(rows, workflowRow{info, r.mayOperate(info.GetWorkflow().GetSpec().GetRole())})
+		v.Firings = append(v.Firings, nextFirings(info.GetWorkflow(), time.Now())...)
+	}
+	slices.SortStableFunc(v.Firings, func(a, b firing) int { return a.At.AsTime().Compare(b.At.AsTime()) })
+	v.Workflows, v.Runs, v.Firings = paginate(r.URL, "workflows", rows), paginate(r.URL, "page", runs.GetRuns()), head(v.Firings, maxFirings)
+	return &page{
+		view: "workflows", Title: "Workflows", Subtitle: "Operations in several steps, with approvals in between",
+		Command: command("workflow list"), Refresh: onEvents(""), Data: v,
+	}, cmp.Or(errList, errRuns)
+}
+
+// mayOperate reports whether the caller may act on workflows and has the role that a workflow or an approval asks for.
+func (r *request) mayOperate(role provisionrv1.Role) bool {
+	return r.may(provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "") && r.session.Caller.GetRole() >= role
+}
+
+func nextFirings(w *provisionrv1.Workflow, now time.Time) []firing {
+	var firings []firing
+	for _, trigger := range w.GetSpec().GetTriggers() {
+		times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone())
+		if err != nil {
+			continue // An event trigger has no schedule.
+		}
+		for n, at := 0, times.Next(now); n < maxFirings && !at.IsZero(); n, at = n+1, times.Next(at) {
+			firings = append(firings, firing{nameOf(w), trigger.GetSchedule() + " " + trigger.GetTimezone(), timestamppb.New(at)})
+		}
+	}
+	return firings
+}
