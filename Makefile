@@ -139,6 +139,17 @@ test-machine-long: build ## Run the tests that boot real machines at full depth 
 	mkdir -p $(BIN)/previous && git archive ca57c95 go.mod go.sum | tar -xC $(BIN)/previous && go -C $(BIN)/previous mod download
 	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
 
+# The suites of e2e/console: $(call console,SUITE).
+console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e
+
+.PHONY: test-console screenshots bench-console
+test-console: test-prerequisites build ## Test only the web console, in Chromium (root)
+	$(call console,tests)
+screenshots: test-prerequisites build ## Save every page of the console, in both themes and two widths, in bin/screenshots (root)
+	$(call console,screenshots)
+bench-console: test-prerequisites build ## Measure the console with a pool of 1,000 machines (root)
+	$(call console,bench)
+
 .PHONY: test-faults
 test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED (root)
 	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -seed $${SEED:-1}
@@ -181,7 +192,7 @@ generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the manifest refe
 	go run ./internal/spec/schemagen .
 
 .PHONY: bench
-bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-workflow bench-dns ## Run every benchmark
+bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-workflow bench-console bench-dns ## Run every benchmark
 
 .PHONY: bench-boot
 bench-boot: prerequisites build ## Time from apply to a ready and proven pool, beside a shell script (root)

@@ -1,0 +1,71 @@
+import { expect, type Page } from "@playwright/test";
+import axe from "axe-core";
+import { readFileSync } from "node:fs";
+import { desktop, follow, newToken, phone, press, shows, test } from "./harness";
+import { forms, pages } from "./pages";
+
+/** Checks the page in the light theme on a desktop, and what differs in the dark theme on a phone. */
+async function checkAccessibility(page: Page) {
+  const faults = (options: axe.RunOptions) =>
+    page.evaluate(async (options) => {
+      const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({ ...options, preload: false, resultTypes: ["violations"] });
+      return violations.map((violation) => `${violation.id}: ${violation.nodes[0].html}`);
+    }, options);
+  await page.evaluate(readFileSync(require.resolve("axe-core/axe.min.js"), "utf8"));
+  expect.soft(await faults({}), page.url()).toEqual([]);
+  await page.setViewportSize(phone);
+  await page.emulateMedia({ colorScheme: "dark" });
+  expect.soft(await faults({ runOnly: ["color-contrast", "scrollable-region-focusable"] }), page.url()).toEqual([]);
+  expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), page.url()).toBeLessThanOrEqual(phone.width);
+  await page.setViewportSize(desktop);
+  await page.emulateMedia({ colorScheme: "light" });
+}
+
+test("each page answers its question within two clicks of the overview", async ({ admin: page }) => {
+  const manual = readFileSync(`${__dirname}/../../docs/console.md`, "utf8");
+  newToken("viewer"); // For the list of events.
+  for (const { question, clicks, answer } of Object.values(pages)) {
+    await test.step(question, async () => {
+      expect(manual).toContain(question);
+      await page.goto("/");
+      for (const [i, name] of clicks.entries()) {
+        await page.locator(i === 0 ? "body" : "#tabs").getByRole("link", { name, exact: true }).click();
+      }
+      await shows(page, answer);
+    });
+  }
+});
+
+test("each page is accessible and fits a phone", async ({ admin: page, context }) => {
+  // The page must hold still while axe-core measures it.
+  await page.route("/assets/live.js", (route) => route.fulfill({ contentType: "text/javascript", body: "export function follow() {}" }));
+  for (const path of [...Object.keys(pages), ...forms]) {
+    const response = await page.goto(path);
+    expect(response?.headers()["content-security-policy"]).toMatch(/^default-src 'none'(?!.*unsafe)/);
+    await checkAccessibility(page);
+  }
+  await context.clearCookies();
+  await page.goto("/");
+  await checkAccessibility(page);
+});
+
+test("a failure in the matrix leads to its evidence", async ({ admin: page }) => {
+  await page.goto("/pools/zk/proofs");
+  await follow(page, "check.serving: failed");
+  await expect(page.locator(":target")).toContainText("not in the quorum");
+});
+
+test("search by keyboard, copy a command, and choose a theme and exact times", async ({ admin: page, context }) => {
+  await context.grantPermissions(["clipboard-read", "clipboard-write"]);
+  await page.goto("/");
+  await page.keyboard.type("/zk-1\n");
+  await page.waitForURL("/machines/zk-1");
+  await page.locator("#footer button").click();
+  await expect.poll(() => page.evaluate(() => navigator.clipboard.readText())).toBe("provisionr why zk-1");
+  await page.locator(".account summary").click();
+  await press(page, "dark");
+  await expect(page.locator("html")).toHaveCSS("color-scheme", "dark");
+  await page.locator(".account summary").click();
+  await press(page, "exact");
+  await expect(page.locator("#boot time span")).toHaveCSS("display", "none");
+});

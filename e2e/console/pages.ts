@@ -1,0 +1,45 @@
+import { markup } from "./harness";
+
+export interface Question {
+  /** As docs/console.md words it. */
+  question: string;
+  /** The links that lead from the overview to the answer. */
+  clicks: [] | [string | RegExp] | [string | RegExp, string | RegExp];
+  answer: string | RegExp;
+}
+
+/** Each page of the scene by its path, with the question that it answers. */
+export const pages: Record<string, Question> = {
+  "/": { question: "What needs me now?", clicks: [], answer: /compact-1 needs approval.*rollout of web is waiting.*zk-2 fails a proof/s },
+  "/pools/zk": { question: "Why is zk not ready?", clicks: ["zk"], answer: "not in the quorum" },
+  "/pools/web/rollout": { question: "What is the change waiting for?", clicks: [/The rollout of web/], answer: /1 of 1 proven.*waiting for approval/s },
+  "/pools/zk/proofs": { question: "Which assumption fails where?", clicks: ["zk", "Proofs"], answer: /\d failed.*check\.serving.*zk-2/s },
+  "/pools/web/revisions": { question: "Who changed what?", clicks: ["web", "Revisions"], answer: /2\.4\.0.*2\.5\.0.*admin/s },
+  "/pools/zk/charts": { question: "How fast do machines converge, and do their clocks agree?", clicks: ["zk", "Charts"], answer: /first boot.*±/s },
+  "/pools/zk/events": { question: "What happened in this pool?", clicks: ["zk", "Events"], answer: "ProofFailed" },
+  "/machines/zk-2": { question: "Why is this machine in this state?", clicks: [/^zk-2:/], answer: /not in the quorum.*total.*Debian/s },
+  "/machines/zk-2/proofs": { question: "Who checked what?", clicks: [/^zk-2:/, "Proofs"], answer: /Checked by\s+zk-1/ },
+  "/machines/zk-2/resources": { question: "What did the agent change?", clicks: [/^zk-2:/, "Resources"], answer: /zoo\.cfg\s+drift repaired/ },
+  "/machines/zk-2/events": { question: "What happened to this machine?", clicks: [/^zk-2:/, "Events"], answer: "DriftRepaired" },
+  "/machines/zk-2/console": { question: "What did it print while booting?", clicks: [/^zk-2:/, "Console"], answer: /zk-2 \S+\[\d+\]:/ },
+  "/workflows": { question: "What ran, and what runs next?", clicks: ["Workflows"], answer: /compact-1.*Next scheduled runs\s+reminder/s },
+  "/runs/compact-1": { question: "What am I asked to approve?", clicks: [/compact-1 needs/], answer: /Keep only 3 snapshots.*purge.*inspected/s },
+  "/events": { question: "What just happened?", clicks: ["Events"], answer: /Token \S+ was created/ },
+  "/names": { question: "Do a name and its address agree?", clicks: ["Names"], answer: /10\.214\.119\.\d+\s+zk-1\.provisionr\.internal\s+ok/ },
+  "/network": { question: "Who may reach this port?", clicks: ["Network"], answer: /5432\/tcp\s*postgres/ },
+  "/cluster": { question: "Can we lose a server?", clicks: ["Cluster"], answer: /Can lose\s+0 servers.*iB free/s },
+  "/ledger": { question: "Do we pay for instances that we do not know?", clicks: ["Cloud ledger"], answer: /local\s+2 matched/ },
+  "/audit": { question: "Who did that?", clicks: ["Audit"], answer: /admin\s+\w+Service/ },
+  "/access": { question: "Who has access?", clicks: ["Users and tokens"], answer: markup },
+};
+
+/** One of each kind of form. */
+export const forms = [
+  "/search?q=b-",
+  "/pools/db/scale?review&size=1",
+  "/pools/web/undo",
+  "/machines/zk-2/replace",
+  "/workflows/compact/start",
+  "/runs/compact-1/answer",
+  "/access/tokens/new",
+];
