@@ -192,7 +192,7 @@ generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the manifest refe
 	go run ./internal/spec/schemagen .
 
 .PHONY: bench
-bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-workflow bench-console bench-dns ## Run every benchmark
+bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
 
 .PHONY: bench-boot
 bench-boot: prerequisites build ## Time from apply to a ready and proven pool, beside a shell script (root)
@@ -223,6 +223,10 @@ bench-launch: ## Measure launches against EC2's token buckets, and the polling o
 .PHONY: bench-rollout
 bench-rollout: prerequisites build ## Measure how soon a change is everywhere, beside restarts by hand and the budget's minimum (root)
 	@tools/bench-rollout
+
+.PHONY: bench-hadoop
+bench-hadoop: test-prerequisites build ## Time from apply to the first finished Hadoop job, beside a shell script (root)
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^TestHadoopTimes$$' ./e2e -args -hadoop-rounds $${ROUNDS:-3}
 
 .PHONY: bench-workflow
 bench-workflow: ## Measure starting a workflow run with a full history, beside an empty one

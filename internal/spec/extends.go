@@ -7,7 +7,7 @@ import (
 )
 
 // notInherited are the fields of a pool's spec that spec.extends leaves out.
-var notInherited = []string{"size", "minSize", "scaling", "aliases", "records", "endpoints", "roles"}
+var notInherited = []string{"size", "minSize", "scaling", "scaling", "aliases", "records", "endpoints", "roles"}
 
 // ancestors are the specs of a file's pools so far, by name. Inheritance works on YAML nodes, so that false and 0 can override, and a
 // problem points to the line that caused it.

@@ -181,6 +181,16 @@ func resourceLosses(was, is *provisionrv1.PoolSpec) []string {
 			lost.add("group %s is deleted, unless an account still uses it", g.GetName())
 		}
 	}
+	for _, s := range is.GetServices() {
+		if slices.ContainsFunc(was.GetServices(), func(old *provisionrv1.Service) bool {
+			return old.GetName() == s.GetName() && old.GetInitialize().GetEpoch() < s.GetInitialize().GetEpoch()
+		}) {
+			lost.add("service %s starts empty if %s has no data", s.GetName(), s.GetInitialize().GetCreates())
+		}
+	}
+	if was.GetTransparentHugePages() != "" && is.GetTransparentHugePages() == "" {
+		lost.add("transparent huge pages return to the image's setting at the next boot")
+	}
 	if was.GetTimezone() != "" && is.GetTimezone() == "" {
 		lost.add("time zone %s is removed; the original setting is restored", was.GetTimezone())
 	}

@@ -1,0 +1,66 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"bufio"
+	"crypto/sha512"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that TestHadoopTimes measures")
+
+// TestHadoopTimes measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
+func TestHadoopTimes(t *testing.T) {
+	h := startHadoop(t, "10.214.92", 27300)
+	// A client machine warms the package cache and renders the configuration for the script.
+	client, _, _ := strings.Cut(h.text, "---\n")
+	h.pv("apply", "--yes", "-f", h.manifest(strings.Replace(client, "size: 0", "size: 1", 1)))
+	configuration := h.pv("exec", "hadoop-1", "--", "sh", "-c", "tar -C / -cz etc/hadoop etc/profile.d/hadoop.sh usr/local/bin/hadoop-java | base64 -w0")
+	h.pv("delete", "pool", "hadoop", "--yes", "--wait")
+
+	// This boots nothing, but installs systemd-nspawn before the clock runs.
+	output(t, "bash", filepath.Join(repo, "tools", "baseline-machines"), "", "", h.gateway, t.TempDir())
+
+	var ratios []float64
+	for range *hadoopRounds {
+		script, began := h.byScript(strings.TrimSpace(configuration)), time.Now()
+		h.apply()
+		h.wordCount()
+		ours := time.Since(began)
+		t.Logf("script %s, provisionr %s", script.Round(time.Second), ours.Round(time.Second))
+		ratios = append(ratios, ours.Seconds()/script.Seconds())
+		h.pv("delete", "pool", hadoopWorkers, "--yes", "--wait")
+		h.pv("delete", "pool", "hadoop-master", "--yes", "--wait")
+	}
+	result("hadoop_first_job_ratio", median(ratios), "x", 1.15)
+}
+
+// byScript returns the time until the script prints the job's result, which excludes its cleanup.
+func (h *hadoop) byScript(configuration string) time.Duration {
+	t := h.t
+	rootfs, _, _ := strings.Cut(output(t, "sh", "-c", `grep -lx 'VERSION_ID="12"' /var/cache/provisionr/rootfs/*/etc/os-release`), "/etc/")
+	bridge := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", h.gateway+"/32"))[1]
+	sum := fmt.Sprintf("%x", sha512.Sum512(hadoopTarball(t)))
+	cmd := exec.Command(filepath.Join(repo, "tools", "baseline-hadoop"), rootfs, bridge, h.gateway, t.TempDir(), h.url, sum, configuration)
+	cmd.Stderr = os.Stderr
+	stdout, err := cmd.StdoutPipe()
+	began := time.Now()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	line, err := bufio.NewReader(stdout).ReadString('\n')
+	took := time.Since(began)
+	if err := errors.Join(err, cmd.Wait()); err != nil || line != "be 2 not 1 or 1 to 2\n" {
+		t.Fatalf("the script printed %q: %v", line, err)
+	}
+	return took
+}
