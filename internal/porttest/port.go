@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The range lies below 32768, where Linux's ephemeral ports begin (ip_local_port_range in ip(7)).
-const first, count = 24000, 8000
+// The range lies below 32768, where Linux's ephemeral ports begin (ip_local_port_range in ip(7)), and below the fixed ports of e2e.
+const first, count = 11000, 4000
 
 // Reserve returns a loopback port that is free for TCP and UDP. Until the test ends, no other caller gets it, in any process.
 func Reserve(t testing.TB) uint16 {
