@@ -12,6 +12,7 @@ import (
 // hostGlobal is what only a machine with a kernel of its own can have.
 const hostGlobal = `
   sysctl: {vm.swappiness: "11"}
+  transparentHugePages: madvise
   modules: [{name: dummy, options: numdummies=0}]
   timezone: Europe/Berlin
   swap: {sizeMib: 64}
@@ -25,6 +26,9 @@ func (d *dev) hostGlobals(t *testing.T) {
 		_, err := d.try("exec", "vm-1", "--", "true")
 		return err
 	})
+	if modes := d.pv("exec", "vm-1", "--", "cat", "/sys/kernel/mm/transparent_hugepage/enabled"); !strings.Contains(modes, "[madvise]") {
+		t.Errorf("transparent huge pages: %s", modes)
+	}
 	for _, c := range []struct{ name, command, want, drift string }{
 		{"sysctl", "cat /proc/sys/vm/swappiness", "11", "echo 60 > /proc/sys/vm/swappiness"},
 		{"module", "grep -c ^dummy /proc/modules", "1", "modprobe -r dummy"},
