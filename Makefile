@@ -96,7 +96,7 @@ test-long: test-prerequisites ## Run the tests at full depth: more rounds, seeds
 	@tools/stages build lint test-all-race test-machine-long simulate fault-runs test-power test-openstack test-api test-tofu
 
 .PHONY: test-unit
-test-unit: ## Run the tests that need nothing but Go
+test-unit: ## Run the tests that boot no machines
 	$(call tests,unit) -short -timeout 20m $$(go list ./... | grep -vxF "$$(go list $(CONCURRENT))")
 
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
@@ -123,6 +123,10 @@ test-machine: build ## Run the tests that boot real machines (root)
 	$(call tests,faults) -short -count=1 -tags machine ./e2e/controlplane
 	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
 	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
+	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -parallel 1 -run $(HEAVY) ./e2e
+
+# Java and Chromium keep two cores busy and would starve tests with deadlines, so these run alone.
+HEAVY := '^Test(Console|Hadoop)$$'
 
 # These two spend minutes waiting for watchdogs and for an emulated machine, so they start first and run beside all others.
 SLOW := '^Test(Lockout|Qemu)$$'
@@ -131,7 +135,7 @@ SLOW := '^Test(Lockout|Qemu)$$'
 e2e-slow:
 	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e
 e2e-rest:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 3 -skip $(SLOW) ./e2e
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 3 -skip $(SLOW)'|'$(HEAVY) ./e2e
 
 .PHONY: test-machine-long
 test-machine-long: build ## Run the tests that boot real machines at full depth (root, long)
