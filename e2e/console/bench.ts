@@ -8,6 +8,7 @@ function report(name: string, samples: number[], unit: string, goal: number) {
 }
 
 test("1,000 machines", async ({ admin: page, context, request }) => {
+  test.slow(); // The simulator launches two machines a second, like EC2.
   applySimulator();
   applySimulatedPool("big", 1000);
   await rolledOut("big");

@@ -17,7 +17,7 @@ export function apply(kind: string, name: string, spec: object) {
 }
 
 export function applySimulator() {
-  apply("Provider", "sim", { sim: { owner: "s1", latency: "1ms", boot: "1ms", consistency: "1ms" }, callsPerSecond: 1000 });
+  apply("Provider", "sim", { sim: { owner: "s1", latency: "1ms", boot: "1ms", consistency: "1ms" } });
   apply("Network", "sim", { provider: "sim", cidr: "127.119.0.0/20", managed: true });
 }
 
@@ -29,7 +29,7 @@ export function applySimulatedPool(name: string, size: number, spec = {}) {
 
 /** Waits until the output of a CLI command matches. */
 export async function until(args: string[], pattern: RegExp) {
-  await expect(() => expect(cli(args)).toMatch(pattern)).toPass({ timeout: 400_000, intervals: [300, 1000, 2000] });
+  await expect(() => expect(cli(args)).toMatch(pattern)).toPass({ intervals: [300, 1000, 2000] });
 }
 
 export const rolledOut = (pool: string) => until(["rollout", "status", pool, "-o", "json"], /"proven":\s*\d+,\s*"state":\s*"done"/);

@@ -75,7 +75,14 @@ func memberConcerns(members []*provisionrv1.MemberStatus) []concern {
 func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []concern {
 	name := nameOf(pool)
 	var concerns []concern
+	// A large pool queues for its provider's rate limit, which needs no person as long as launches succeed.
+	advancing := slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool {
+		return m.GetStatus().GetProviderId() != "" && now.Sub(m.GetStatus().GetLaunchedAt().AsTime()) < slowBoot
+	})
 	for _, m := range machines {
+		if advancing && m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING {
+			continue
+		}
 		if state, what, detail := machineTrouble(m.GetStatus(), now); state != "" {
 			concerns = append(concerns, concern{state, m.GetSpec().GetSlot() + " " + what, detail, m.GetStatus().GetSince(), "/machines/" + nameOf(m)})
 		}

@@ -90,6 +90,10 @@ func TestPagesWorkWithoutALeader(t *testing.T) {
 	}
 }
 
+func TestShrinkingAnAutoscaledPoolShowsTheLoss(t *testing.T) {
+	expect(t, newFixture(t).send("GET", "/pools/web/scale?review&size=1"), http.StatusOK, "the pool loses 1 machine")
+}
+
 func TestWaitForChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

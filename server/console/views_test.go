@@ -76,6 +76,14 @@ func TestConcernsLeadWithTheRolloutAndAreBounded(t *testing.T) {
 		"The rollout of zk is halted; c failed to start; d is still booting; e does not answer; 99 more machines of zk need attention")
 }
 
+func TestQueuedLaunchesAreAConcernOnlyWhenTheyStall(t *testing.T) {
+	launched := machineIn("a", provisionrv1.Phase_PHASE_READY)
+	launched.Status.ProviderId, launched.Status.LaunchedAt = "i-1", &timestamppb.Timestamp{Seconds: 590}
+	machines := []*provisionrv1.Machine{launched, machineIn("b", provisionrv1.Phase_PHASE_PENDING)}
+	equal(t, len(poolConcerns(nil, nil, machines, time.Unix(600, 0))), "0")
+	equal(t, len(poolConcerns(nil, nil, machines, time.Unix(1200, 0))), "1")
+}
+
 func TestMatrixShowsTheWorstObservationFirst(t *testing.T) {
 	v := newMatrix(&url.URL{}, &provisionrv1.ListProofsResponse{
 		Machines: []*provisionrv1.Machine{machineIn("a", provisionrv1.Phase_PHASE_READY), machineIn("b", provisionrv1.Phase_PHASE_READY)},
