@@ -1,6 +1,6 @@
 import { expect } from "@playwright/test";
 import jsQR from "jsqr";
-import { applySimulatedPool, cli, follow, markup, press, rolledOut, shows, test, until } from "./harness";
+import { apply, applySimulatedPool, cli, follow, markup, press, rolledOut, shows, test, until } from "./harness";
 
 test.describe("without JavaScript", () => {
   test.use({ javaScriptEnabled: false });
@@ -81,6 +81,19 @@ test("cancel a run", async ({ admin: page }) => {
   await follow(page, "Cancel run");
   await press(page, "Cancel run");
   await until(["workflow", "runs"], new RegExp(`${run} .*cancelled`));
+});
+
+test("retry and skip a failed step, then pause and resume the run", async ({ admin: page }) => {
+  const attempt = { names: ["zk-1"], steps: [{ run: ["sh", "-c", "echo >>/run/attempts; echo attempt $(wc -l </run/attempts); false"] }] };
+  apply("Workflow", "failing", { steps: [{ name: "try", machines: attempt, onFailure: "pause" }, { name: "rest", wait: { for: "1h" } }] });
+  cli(["workflow", "run", "failing", "--detach"]);
+  await page.goto("/runs/failing-1");
+  for (const action of ["Retry", "Skip", "Pause", "Resume", "Cancel run"]) {
+    if (action === "Skip") await shows(page, "attempt 2");
+    await follow(page, action);
+    await press(page, action);
+  }
+  await expect(page.locator("#heading .badge")).toHaveText("cancelled");
 });
 
 test("add a VPN device by QR code, and remove it", async ({ admin: page }) => {
