@@ -42,8 +42,8 @@ const (
 
 // Conn is a grpc.ClientConnInterface to all servers of a cluster.
 type Conn struct {
-	// Within a channel, gRPC passes over servers that do not accept a connection. The first channel has all servers, and each
-	// further one leaves one out, to get away from a server that accepts connections but cannot serve. They connect when first used.
+	// Within a channel, gRPC skips servers that refuse the connection. The first channel has all servers. Each other channel omits one, to
+	// avoid a server that accepts connections but cannot serve. Channels connect when first used.
 	channels []*grpc.ClientConn
 	current  atomic.Int32
 }
@@ -137,7 +137,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 	if m, ok := req.(proto.Message); ok {
 		req = withIdempotencyKey(m)
 	}
-	// What a server answered explains more than a failure to reach another one.
+	// An error from a server is more useful than a failure to reach another one.
 	var answered error
 	for attempt := 1; ; attempt++ {
 		var server peer.Peer

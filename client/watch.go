@@ -27,7 +27,7 @@ func (c *Client) Watch(ctx context.Context, req *provisionrv1.WatchRequest) iter
 		proto.Merge(w.req, req)
 		for {
 			used := c.current.Load()
-			err := w.follow(ctx, provisionrv1.NewWatchServiceClient(c.channels[used]))
+			err := w.readStream(ctx, provisionrv1.NewWatchServiceClient(c.channels[used]))
 			if err == nil {
 				return
 			}
@@ -52,13 +52,13 @@ type watch struct {
 	// req holds the position to resume from.
 	req   *provisionrv1.WatchRequest
 	yield func(*provisionrv1.WatchResponse, error) bool
-	// begun says that anything was yielded, and partial that objects were yielded but no position is known yet.
+	// begun is set once anything was yielded. partial is set while objects were yielded but no bookmark yet.
 	begun, partial bool
 	failures       int
 }
 
-// follow yields from one stream until it fails. It returns nil if the caller has stopped.
-func (w *watch) follow(ctx context.Context, service provisionrv1.WatchServiceClient) error {
+// readStream yields from one stream until it fails. It returns nil if the caller has stopped.
+func (w *watch) readStream(ctx context.Context, service provisionrv1.WatchServiceClient) error {
 	if w.partial && !w.deliver(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}}) {
 		return nil
 	}

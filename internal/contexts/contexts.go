@@ -13,25 +13,26 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
 )
 
 // maxFile bounds the file in bytes.
 const maxFile = 4 << 20
 
-// Context is one cluster as one user sees it.
+// Context holds a cluster's addresses and one user's credentials.
 type Context struct {
 	Name string `yaml:"name"`
 	// Servers are HOST:PORT of the members' API. They are tried in order.
 	Servers []string `yaml:"servers"`
 	// Cluster is the id that the servers must prove. Default: any cluster of the CA.
 	Cluster string `yaml:"cluster,omitempty"`
-	// CA is the certificates that the servers' are signed by, in PEM; CAFile is a file of them. One is required.
+	// CA holds the certificates that verify the servers, in PEM. CAFile names a file with them. One of the two is required.
 	CA     string `yaml:"ca,omitempty"`
 	CAFile string `yaml:"caFile,omitempty"`
-	// Certificate and Key are files in PEM. Default: none; Token must be given then.
+	// Certificate and Key name PEM files. Without them, a token is required.
 	Certificate string `yaml:"certificate,omitempty"`
 	Key         string `yaml:"key,omitempty"`
-	// Token of `provisionr token create`, or a file that holds it.
+	// Token is a bearer token. TokenFile names a file that contains one.
 	Token     string `yaml:"token,omitempty"`
 	TokenFile string `yaml:"tokenFile,omitempty"`
 	// SSHKey is the private key for `provisionr ssh`. Default: ssh's own choice.
@@ -50,13 +51,13 @@ func (c *Context) Path(p string) string {
 	return filepath.Join(c.dir, p)
 }
 
-// File is the whole file.
+// File is the content of the context file.
 type File struct {
 	Current  string     `yaml:"currentContext,omitempty"`
 	Contexts []*Context `yaml:"contexts,omitempty"`
 }
 
-// DefaultPath returns where the file is.
+// DefaultPath returns the path of the user's context file.
 func DefaultPath() (string, error) {
 	if p := os.Getenv("PROVISIONR_CONFIG"); p != "" {
 		return filepath.Abs(p)
@@ -65,7 +66,7 @@ func DefaultPath() (string, error) {
 	if dir == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			// A service has no HOME, and its user a home all the same.
+			// A systemd service has no HOME, but its user still has a home directory.
 			self, userErr := user.Current()
 			if userErr != nil || self.HomeDir == "" {
 				return "", errs.New(errs.Invalid, "cannot find the context file: %w", err).WithHint("set PROVISIONR_CONFIG")
@@ -77,7 +78,7 @@ func DefaultPath() (string, error) {
 	return filepath.Join(dir, "provisionr", "config.yaml"), nil
 }
 
-// Load reads the file. One that does not exist is empty.
+// Load reads the file. A missing file counts as empty.
 func Load(path string) (*File, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -104,40 +105,27 @@ func Load(path string) (*File, error) {
 	return &file, nil
 }
 
-// Save writes the file, with the folders above it.
+// Save writes the file, creating its directory if necessary.
 func (f *File) Save(path string) error {
 	data, err := yaml.Marshal(f)
 	if err != nil {
 		return errs.New(errs.Internal, "cannot encode the context file: %w", err)
 	}
-	if err := replace(path, data); err != nil {
+	if err := writePrivate(path, data); err != nil {
 		return errs.New(errs.Invalid, "cannot write the context file: %w", err)
 	}
 	return nil
 }
 
-// replace writes a file whole, private to its user, with the folders above it.
-func replace(path string, data []byte) error {
+// writePrivate atomically writes a file that only its owner can read, creating its directory if necessary.
+func writePrivate(path string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	temp, err := os.CreateTemp(filepath.Dir(path), ".config-*")
-	if err != nil {
-		return err
-	}
-	// CreateTemp makes the file with mode 0600.
-	_, err = temp.Write(data)
-	err = errors.Join(err, temp.Sync(), temp.Close())
-	if err == nil {
-		err = os.Rename(temp.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(temp.Name()))
-	}
-	return nil
+	return pki.WriteFile(path, data)
 }
 
-// Find returns the context of the name, or nil.
+// Find returns the named context, or nil.
 func (f *File) Find(name string) *Context {
 	for _, c := range f.Contexts {
 		if c.Name == name {
@@ -147,7 +135,7 @@ func (f *File) Find(name string) *Context {
 	return nil
 }
 
-// Select returns the context of the name, or for "" the current one, or the only one.
+// Select returns the named context. An empty name selects the current context, or else the only one.
 func (f *File) Select(name string) (*Context, error) {
 	if name == "" {
 		name = f.Current
@@ -165,7 +153,7 @@ func (f *File) Select(name string) (*Context, error) {
 		WithHint("start one with `provisionr dev`, choose one with `provisionr context use`, or give --server")
 }
 
-// Set puts a context into the file at path, in place of one of the same name, and makes it current if asked.
+// Set adds or replaces a context in the file at path. It becomes current if requested, or if no context is current.
 func Set(path string, c Context, current bool) error {
 	f, err := Load(path)
 	if err != nil {
@@ -178,7 +166,7 @@ func Set(path string, c Context, current bool) error {
 	return f.Save(path)
 }
 
-// Remove takes a context out of the file at path. One that is not there is no error.
+// Remove deletes a context from the file at path, if it exists.
 func Remove(path, name string) error {
 	f, err := Load(path)
 	if err != nil || f.Find(name) == nil {

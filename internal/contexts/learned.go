@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// learnedFile lies beside the context file, which is the user's alone.
+// learnedFile is separate from the context file, which changes only at the user's request.
 const learnedFile = "learned.json"
 
 // Learned is the cluster information reported by a context's servers. It lets the CLI find and authenticate the cluster after the
 // context's own servers are gone or have certificates from a newer authority.
 type Learned struct {
-	// Servers are HOST:PORT of the API of all members.
+	// Servers are the API addresses of all members, as HOST:PORT.
 	Servers []string `json:"servers"`
-	// CA are the certificates of the cluster's authorities, in PEM.
+	// CA holds the cluster's CA certificates in PEM.
 	CA string `json:"ca"`
-	// At is when they said so.
+	// At is when the servers reported this.
 	At time.Time `json:"at"`
 }
 
-// key tells contexts apart that have the same name one after the other.
+// key distinguishes a context from an earlier one with the same name.
 func (c *Context) key() string {
 	key := c.Name
 	for _, s := range c.Servers {
@@ -30,7 +30,7 @@ func (c *Context) key() string {
 	return key
 }
 
-// Learned returns what was learned, if anything was that can be read.
+// Learned returns the cached cluster information, or the zero value if it cannot be read.
 func (c *Context) Learned() Learned { return learned(c.dir)[c.key()] }
 
 func learned(dir string) map[string]Learned {
@@ -42,7 +42,7 @@ func learned(dir string) map[string]Learned {
 	return all
 }
 
-// Learn remembers what the servers of the context say. What other contexts learned at the same moment may be lost: they learn it again.
+// Learn caches cluster information. A concurrent update for another context may be lost, and is then fetched again.
 func (c *Context) Learn(l Learned) error {
 	if c.dir == "" {
 		return nil
@@ -53,5 +53,5 @@ func (c *Context) Learn(l Learned) error {
 	if err != nil {
 		return err
 	}
-	return replace(filepath.Join(c.dir, learnedFile), data)
+	return writePrivate(filepath.Join(c.dir, learnedFile), data)
 }

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Allow is a rule of a group in front of machines: it lets in a protocol on ports from one source.
+// Allow is a rule of a cloud firewall group. It admits a protocol and port range from one source.
 type Allow struct {
 	Protocol Protocol
-	// Ports are zero where the protocol has none.
+	// Ports is zero for protocols without ports.
 	Ports Ports
-	// From is a range of addresses; it is invalid where Pool is set, whose group is the source.
+	// From is the source range. It is unset if the source is the group of Pool.
 	From netip.Prefix
 	Pool string
 }
@@ -32,11 +32,11 @@ func (a Allow) Admits(w World, p Packet) bool {
 	return a.Pool == p.Pool || p.Pool == "" && slices.Contains(w.addresses(a.Pool), p.From)
 }
 
-// Cloud returns the rules of the pool's group, in a fixed order and without duplicates, and for people what the group keeps out
-// though the machines would let it in. Packets within a Vpn are not seen by a cloud.
-func (f Firewall) Cloud(own Own, w World) (rules []Allow, kept []string) {
+// Cloud returns the rules of the pool's cloud firewall group, in a fixed order and without duplicates. It also describes the traffic that
+// the group blocks although the host firewall would admit it. A cloud does not see traffic inside a VPN.
+func (f Firewall) Cloud(own Own, w World) (rules []Allow, blocked []string) {
 	g := group{w: w, own: own, seen: map[Allow]bool{}}
-	// The deny proof shows that the machines drop what reaches them: so it has to, from those that prove.
+	// The group admits the canary port from the pool, so that peers can prove that the host firewall drops it.
 	policy := f.policy(own, nil, []Rule{canary([]Source{{Kind: Self}}, false), canary(anyone, true)})
 	for i, r := range policy {
 		if r.Drop {
@@ -53,20 +53,20 @@ func (f Firewall) Cloud(own Own, w World) (rules []Allow, kept []string) {
 		}
 		for _, ports := range r.Ports {
 			for _, part := range split(ports, drops) {
-				g.cut(r, part, slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return !covers(d.Ports, part) }))
+				g.allowExcept(r, part, slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return !covers(d.Ports, part) }))
 			}
 		}
 	}
-	return joined(g.rules), g.kept
+	return mergeAdjacent(g.rules), g.blocked
 }
 
 // group collects the rules of a pool's group.
 type group struct {
-	w     World
-	own   Own
-	rules []Allow
-	kept  []string
-	seen  map[Allow]bool
+	w       World
+	own     Own
+	rules   []Allow
+	blocked []string
+	seen    map[Allow]bool
 }
 
 func (g *group) add(a Allow) {
@@ -84,10 +84,10 @@ func (g *group) addRange(r Rule, ports Ports, from netip.Prefix) {
 	g.add(Allow{Protocol: protocol, Ports: ports, From: from})
 }
 
-// ICMP6 is that of IPv6 alone, as clouds have it; their ICMP is that of IPv4.
+// ICMP6 is ICMP for IPv6. Clouds treat it as a separate protocol, and use ICMP for IPv4 only.
 const ICMP6 Protocol = "icmp6"
 
-// allow adds what no rule drops any of.
+// allow adds a rule for ports that no drop rule affects.
 func (g *group) allow(r Rule, ports Ports) {
 	for _, s := range r.From {
 		pools, ranges := g.resolve(s)
@@ -100,7 +100,7 @@ func (g *group) allow(r Rule, ports Ports) {
 	}
 }
 
-// resolve says what a source is to a cloud: groups, and ranges of addresses.
+// resolve translates a source into pool groups and address ranges.
 func (g *group) resolve(s Source) (pools []string, ranges []netip.Prefix) {
 	switch s.Kind {
 	case Any:
@@ -135,8 +135,8 @@ func singles(addresses []netip.Addr) (ranges []netip.Prefix) {
 	return ranges
 }
 
-// cut adds what drops, each of which has all of the ports, leave of a rule.
-func (g *group) cut(r Rule, ports Ports, drops []Rule) {
+// allowExcept adds a rule without the sources of the drop rules, each of which covers all of the ports.
+func (g *group) allowExcept(r Rule, ports Ports, drops []Rule) {
 	if len(drops) == 0 {
 		g.allow(r, ports)
 		return
@@ -155,19 +155,19 @@ func (g *group) cut(r Rule, ports Ports, drops []Rule) {
 					g.addRange(r, ports, p)
 				}
 				if len(left) != 1 || left[0] != rest {
-					lost = append(lost, g.back(r, ports, rest, c, s.Kind == Any)...)
+					lost = append(lost, g.readmit(r, ports, rest, c, s.Kind == Any)...)
 				}
 			}
 		}
 		for _, name := range pools {
 			if !c.pools[name] {
-				g.member(r, ports, name, c)
+				g.allowPool(r, ports, name, c)
 			}
 		}
 	}
 	if len(lost) > 0 {
 		slices.Sort(lost)
-		g.kept = append(g.kept, fmt.Sprintf("%s %s from %s, except machines and servers of the cluster: rule %s drops some of it",
+		g.blocked = append(g.blocked, fmt.Sprintf("%s %s from %s, except machines and servers of the cluster: rule %s drops some of it",
 			r.Protocol, ports, strings.Join(slices.Compact(lost), ", "), c.rule))
 	}
 }
@@ -179,7 +179,7 @@ type cuts struct {
 	pools         map[string]bool
 	// machines are the addresses that the dropped pools have now.
 	machines []netip.Addr
-	// rule is one that drops pools.
+	// rule names one of the rules that drop a pool.
 	rule string
 }
 
@@ -202,19 +202,19 @@ func (g *group) cuts(drops []Rule) cuts {
 	return c
 }
 
-// hit reports whether a machine's address is dropped by itself.
-func (c cuts) hit(a netip.Addr) bool {
+// dropsAddress reports whether an address lies in a dropped range.
+func (c cuts) dropsAddress(a netip.Addr) bool {
 	return slices.ContainsFunc(c.ranges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// spare reports whether nothing of a pool is dropped, as far as its machines are known.
-func (c cuts) spare(p Peer, addresses []netip.Addr) bool {
-	return !c.pools[p.Name] && !slices.ContainsFunc(addresses, c.hit) &&
+// sparesPool reports whether none of a pool's known machines is dropped.
+func (c cuts) sparesPool(p Peer, addresses []netip.Addr) bool {
+	return !c.pools[p.Name] && !slices.ContainsFunc(addresses, c.dropsAddress) &&
 		!(p.Network.IsValid() && len(without(p.Network, c.ranges)) == 0)
 }
 
-// back re-admits the cluster's known sources in a range from which dropped pools' home ranges were cut. It returns those lost.
-func (g *group) back(r Rule, ports Ports, from netip.Prefix, c cuts, all bool) (lost []string) {
+// readmit allows the cluster's known sources within the home ranges of dropped pools. It returns the ranges that stay blocked.
+func (g *group) readmit(r Rule, ports Ports, from netip.Prefix, c cuts, all bool) (lost []string) {
 	within := func(a netip.Addr) bool {
 		return from.Contains(a) && slices.ContainsFunc(c.homes, func(h netip.Prefix) bool { return h.Contains(a) })
 	}
@@ -222,7 +222,7 @@ func (g *group) back(r Rule, ports Ports, from netip.Prefix, c cuts, all bool) (
 		addresses := g.w.addresses(p.Name)
 		switch {
 		case !p.Beside || c.pools[p.Name]:
-		case all && c.spare(p, addresses):
+		case all && c.sparesPool(p, addresses):
 			g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: p.Name})
 		default:
 			for _, a := range addresses {
@@ -245,19 +245,19 @@ func (g *group) back(r Rule, ports Ports, from netip.Prefix, c cuts, all bool) (
 	return lost
 }
 
-// member lets in a pool beside, by its group if nothing of it is dropped.
-func (g *group) member(r Rule, ports Ports, name string, c cuts) {
+// allowPool admits a pool in the same network: by its group if none of its machines is dropped, otherwise by address.
+func (g *group) allowPool(r Rule, ports Ports, name string, c cuts) {
 	addresses := g.w.addresses(name)
-	if p, ok := g.w.Peer(name); ok && c.spare(p, addresses) {
+	if p, ok := g.w.Peer(name); ok && c.sparesPool(p, addresses) {
 		g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: name})
 		return
 	}
-	for _, from := range singles(slices.DeleteFunc(addresses, c.hit)) {
+	for _, from := range singles(slices.DeleteFunc(addresses, c.dropsAddress)) {
 		g.addRange(r, ports, from)
 	}
 }
 
-// split cuts ports where those of rules begin or end.
+// split divides a port range at the boundaries of the rules' port ranges.
 func split(p Ports, rules []Rule) []Ports {
 	starts := []uint16{p.First}
 	for _, r := range rules {
@@ -286,8 +286,8 @@ func covers(all []Ports, p Ports) bool {
 	return slices.ContainsFunc(all, func(q Ports) bool { return q.First <= p.First && p.Last <= q.Last })
 }
 
-// joined makes one rule of those whose ports touch.
-func joined(rules []Allow) []Allow {
+// mergeAdjacent merges rules that differ only in adjacent or overlapping port ranges.
+func mergeAdjacent(rules []Allow) []Allow {
 	var order []Allow
 	ports := map[Allow][]Ports{}
 	for _, r := range rules {

@@ -9,36 +9,36 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Kind is what a source is.
+// Kind is the type of a source.
 type Kind uint8
 
 // The kinds of sources.
 const (
-	// Any is everybody.
+	// Any matches every address.
 	Any Kind = iota
-	// Network is all of the machine's network, Self its pool, VPN all of its pool's Vpn.
+	// Network is the machine's network, Self its pool, and VPN its pool's VPN.
 	Network
 	Self
 	VPN
-	// Pool is the pool Name, Role the pools of the role, Machine the holder of the slot.
+	// Pool, Role and Machine match the pool, the pools with the role, or the slot in Source.Name.
 	Pool
 	Role
 	Machine
-	// Range is a range of addresses, or one.
+	// Range is a CIDR range or a single address.
 	Range
 )
 
 var words = map[string]Kind{"any": Any, "network": Network, "self": Self, "vpn": VPN}
 var named = map[string]Kind{"pool": Pool, "role": Role, "machine": Machine}
 
-// Source is who is at the other end of a rule: a word of FirewallRule.from, Firewall.sshFrom or EgressRule.to.
+// Source is the remote end of a rule: an entry of FirewallRule.from, Firewall.sshFrom or EgressRule.to.
 type Source struct {
 	Kind  Kind
 	Name  string
 	Range netip.Prefix
 }
 
-// ParseSource parses a word. Whether what it names exists is not its matter. Errors have kind Invalid and a hint.
+// ParseSource parses a source without checking that the named object exists. Errors have kind Invalid and a hint.
 func ParseSource(text string) (Source, error) {
 	if kind, ok := words[text]; ok {
 		return Source{Kind: kind}, nil
@@ -102,17 +102,17 @@ func SplitSlot(slot string) (pool string, index uint64) {
 	return slot[:i], index
 }
 
-// isLabel reports whether a name can be that of an object.
+// isLabel reports whether s is a valid object name.
 func isLabel(s string) bool {
 	return s != "" && len(s) <= 63 && s[0] != '-' && s[len(s)-1] != '-' && !strings.ContainsFunc(s, func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '-'
 	})
 }
 
-// Ports are the ports from First to Last.
+// Ports is an inclusive port range.
 type Ports struct{ First, Last uint16 }
 
-// AllPorts are all that there are.
+// AllPorts is the range of all valid ports.
 var AllPorts = Ports{1, 65535}
 
 // PortsHint says how ports are written.
@@ -132,7 +132,7 @@ func ParsePorts(text string) (Ports, error) {
 	return Ports{uint16(first), uint16(last)}, nil
 }
 
-// Contains reports whether a port is one of them.
+// Contains reports whether the range includes a port.
 func (p Ports) Contains(port uint16) bool { return p.First <= port && port <= p.Last }
 
 func (p Ports) String() string {

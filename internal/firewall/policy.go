@@ -11,10 +11,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Protocol of a rule.
+// Protocol is the IP protocol that a rule matches.
 type Protocol string
 
-// The protocols. ICMP is that of both families; All is everything.
+// The protocols. ICMP covers IPv4 and IPv6.
 const (
 	TCP  Protocol = "tcp"
 	UDP  Protocol = "udp"
@@ -22,27 +22,27 @@ const (
 	All  Protocol = "all"
 )
 
-// Rule allows, or drops, a protocol on ports from sources. An egress rule has destinations for sources.
+// Rule allows or drops traffic by protocol, port and source. In an egress rule, From holds destinations.
 type Rule struct {
 	Name     string
 	Protocol Protocol
-	// Ports are none where the protocol has none.
+	// Ports is empty for protocols without ports.
 	Ports []Ports
 	From  []Source
 	Drop  bool
-	// Own rules are the product's, not the manifest's.
+	// Own marks a built-in rule.
 	Own bool
 }
 
-// Firewall is what a manifest says, parsed.
+// Firewall is the parsed firewall of a manifest.
 type Firewall struct {
 	Disabled bool
-	// Rules in order, the one for ssh first.
+	// Rules are in manifest order, after the rule for SSH.
 	Rules  []Rule
 	Egress []Rule
 }
 
-// Parse parses the firewall of a pool's specification. Errors have kind Invalid; admission has seen them before.
+// Parse parses a pool's firewall. Errors have kind Invalid, and do not occur for a validated spec.
 func Parse(f *provisionrv1.Firewall) (Firewall, error) {
 	out := Firewall{Disabled: f.GetDisabled()}
 	var failed []error
@@ -80,19 +80,18 @@ func Parse(f *provisionrv1.Firewall) (Firewall, error) {
 	return out, nil
 }
 
-// Own is what the product's own rules depend on.
+// Own holds the parameters of the built-in rules.
 type Own struct {
-	// VPN is the UDP port of the pool's Vpn; 0 where it has none.
+	// VPN is the UDP port of the pool's VPN, or 0.
 	VPN uint16
-	// Servers are where the cluster's servers call from.
+	// Servers are the source ranges of the cluster's servers.
 	Servers []netip.Prefix
 }
 
-// Policy is the effective rules of a pool's machines: the first that matches decides, and what none matches is dropped.
+// Policy lists the effective rules of a pool. The first match wins, and unmatched traffic is dropped.
 type Policy []Rule
 
-// Policy returns the effective rules. Established connections, and what the network needs below the level of connections, are
-// no matter of rules.
+// Policy returns the effective rules for new connections. They do not cover established connections or link-level traffic.
 func (f Firewall) Policy(own Own) Policy { return f.policy(own, []Rule{canary(anyone, true)}, nil) }
 
 // canary is a rule for the port of the deny proof.
@@ -100,7 +99,7 @@ func canary(from []Source, drop bool) Rule {
 	return Rule{Name: "deny-proof", Protocol: TCP, Ports: only(port.Canary), From: from, Drop: drop, Own: true}
 }
 
-// policy puts rules that drop before those that allow. More rules come before both, and between them.
+// policy puts drop rules ahead of allow rules, and inserts extra rules before and between the two.
 func (f Firewall) policy(own Own, before, between []Rule) Policy {
 	if f.Disabled {
 		return Policy{{Name: "disabled", Protocol: All, From: anyone, Own: true}}
@@ -128,18 +127,18 @@ var anyone = []Source{{Kind: Any}}
 
 func only(number uint16) []Ports { return []Ports{{number, number}} }
 
-// Packet begins a connection.
+// Packet is the first packet of a connection.
 type Packet struct {
 	Protocol Protocol
 	Port     uint16
 	From     netip.Addr
-	// VPN says that it comes through the pool's Vpn; From is an address of that.
+	// VPN is set if the packet arrives through the pool's VPN, in which case From is a VPN address.
 	VPN bool
-	// Pool and Slot say whose it is, where that is known; else From tells.
+	// Pool and Slot identify the sender, if known. Otherwise it is looked up by From.
 	Pool, Slot string
 }
 
-// Decide returns the rule that decides about a packet; false where none does, so that it is dropped.
+// Decide returns the first rule that matches a packet. If there is none, the packet is dropped.
 func (p Policy) Decide(w World, packet Packet) (Rule, bool) {
 	i := slices.IndexFunc(p, func(r Rule) bool { return r.matches(w, packet) })
 	if i < 0 {
@@ -151,10 +150,10 @@ func (p Policy) Decide(w World, packet Packet) (Rule, bool) {
 func (r Rule) matches(w World, p Packet) bool {
 	return (r.Protocol == All || r.Protocol == p.Protocol) &&
 		(len(r.Ports) == 0 || slices.ContainsFunc(r.Ports, func(ports Ports) bool { return ports.Contains(p.Port) })) &&
-		slices.ContainsFunc(r.From, func(s Source) bool { return w.is(s, p) })
+		slices.ContainsFunc(r.From, func(s Source) bool { return w.matches(s, p) })
 }
 
-// Ports returns all ports of a protocol in parts, of each of which the rules say the same.
+// Ports divides a protocol's ports into ranges within which the same rules apply.
 func (p Policy) Ports(protocol Protocol) []Ports {
 	return split(AllPorts, slices.DeleteFunc(slices.Clone(p), func(r Rule) bool { return r.Protocol != protocol }))
 }

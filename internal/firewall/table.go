@@ -6,9 +6,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Table returns the rules as the machines of a pool get them, the one for ssh first. Agents put those that drop before the
-// others and add the product's own, so that the outcome is that of [Firewall.Policy]. Cidr is the range of the machines' network;
-// what stands for nothing, as the network of a pool that has none, is nobody.
+// Table returns the rules in the form sent to agents, SSH first. Agents move drop rules to the front and add the built-in rules, which
+// gives [Firewall.Policy]. If cidr, the range of the pool's network, is empty, the source network matches nothing.
 func (f Firewall) Table(pool, cidr string, poolsOf func(role string) []string) *agentv1.Firewall {
 	out := &agentv1.Firewall{Enabled: !f.Disabled}
 	for _, r := range f.Rules {

@@ -5,24 +5,24 @@ import (
 	"slices"
 )
 
-// World is what the words of one pool's rules stand for.
+// World resolves the names in one pool's rules.
 type World struct {
-	// Pool is the pool whose rules are looked at, Network the range of its network; the zero Prefix where that is not known.
+	// Pool is the pool that has the rules. Network is its network's range, or the zero Prefix if unknown.
 	Pool    string
 	Network netip.Prefix
-	// Peer returns a pool, Peers all of them in order of name, Machines those of a pool.
+	// Peer looks up a pool, Peers lists all pools by name, and Machines lists a pool's machines.
 	Peer     func(name string) (Peer, bool)
 	Peers    func() []Peer
 	Machines func(pool string) []Host
 }
 
-// Peer is a pool as another one sees it.
+// Peer is a pool that rules can refer to.
 type Peer struct {
 	Name  string
 	Roles []string
-	// Beside says that it is in the same network of the same provider: at a cloud its group can be a source.
+	// Beside is set if it shares the provider and network of World.Pool, so that its cloud group can be a source.
 	Beside bool
-	// Network is the range of its network; the zero Prefix where that is not known.
+	// Network is its network's range, or the zero Prefix if unknown.
 	Network netip.Prefix
 }
 
@@ -32,7 +32,7 @@ type Host struct {
 	Addresses []netip.Addr
 }
 
-// pools returns those that a source names.
+// pools returns the pools that a source names.
 func (w World) pools(s Source) []Peer {
 	name := s.Name
 	switch s.Kind {
@@ -61,7 +61,6 @@ func (w World) holder(s Source) []netip.Addr {
 	return nil
 }
 
-// addresses returns those of all machines of a pool.
 func (w World) addresses(pool string) (all []netip.Addr) {
 	for _, h := range w.Machines(pool) {
 		all = append(all, h.Addresses...)
@@ -69,15 +68,15 @@ func (w World) addresses(pool string) (all []netip.Addr) {
 	return all
 }
 
-// is reports whether a packet is from a source.
-func (w World) is(s Source, p Packet) bool {
+// matches reports whether a packet comes from a source.
+func (w World) matches(s Source, p Packet) bool {
 	switch s.Kind {
 	case Any:
 		return true
 	case Network:
-		return contains(w.Network, p.From)
+		return w.Network.Contains(p.From)
 	case Range:
-		return contains(s.Range, p.From)
+		return s.Range.Contains(p.From)
 	case VPN:
 		return p.VPN
 	case Machine:
@@ -88,20 +87,17 @@ func (w World) is(s Source, p Packet) bool {
 	})
 }
 
-func contains(p netip.Prefix, a netip.Addr) bool { return p.IsValid() && p.Contains(a) }
-
 var (
 	everywhere4 = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	everywhere6 = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	everywhere  = []netip.Prefix{everywhere4, everywhere6}
 )
 
-// around is the prefix length of what is cut out around an IPv6 address. What is left of all addresses takes a rule for each of
-// its bits, and groups of EC2 take 60 rules.
-const around = 16
+// homeBits6 is the length of the prefix excluded around a dropped IPv6 address. Allowing everything else takes one rule per bit, and an EC2
+// group holds 60 rules.
+const homeBits6 = 16
 
-// home returns ranges that have all machines of a pool, those to come included: its network's, and what is around addresses
-// beyond it.
+// home returns ranges that contain a pool's current and future machines: its network, and ranges for addresses outside it.
 func (w World) home(p Peer) []netip.Prefix {
 	var home []netip.Prefix
 	if p.Network.IsValid() {
@@ -110,7 +106,7 @@ func (w World) home(p Peer) []netip.Prefix {
 	for _, a := range w.addresses(p.Name) {
 		cut := single(a)
 		if a.Is6() {
-			cut = netip.PrefixFrom(a, around).Masked()
+			cut = netip.PrefixFrom(a, homeBits6).Masked()
 		}
 		if !slices.ContainsFunc(home, func(p netip.Prefix) bool { return p.Contains(a) }) {
 			home = append(home, cut)
@@ -121,15 +117,9 @@ func (w World) home(p Peer) []netip.Prefix {
 
 func single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 
-// without returns what is left of a range without others.
+// without subtracts ranges from p.
 func without(p netip.Prefix, cuts []netip.Prefix) []netip.Prefix {
-	cuts = slices.Collect(func(yield func(netip.Prefix) bool) {
-		for _, c := range cuts {
-			if c.Overlaps(p) && !yield(c) {
-				return
-			}
-		}
-	})
+	cuts = slices.DeleteFunc(slices.Clone(cuts), func(c netip.Prefix) bool { return !c.Overlaps(p) })
 	switch {
 	case len(cuts) == 0:
 		return []netip.Prefix{p}

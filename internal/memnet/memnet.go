@@ -26,16 +26,16 @@ type Network struct {
 // Serve starts a server for the handler.
 func Serve(handler http.Handler) *Network {
 	n := &Network{connections: make(chan net.Conn), closed: make(chan struct{}), server: &http.Server{Handler: handler}}
-	n.served.Go(func() { _ = n.server.Serve(listener{n}) }) // it ends by Close only
+	n.served.Go(func() { _ = n.server.Serve(listener{n}) }) // Returns only after Close.
 	return n
 }
 
-// Client returns one more client, with connections of its own. Whatever it dials, with or without TLS, reaches the server.
+// Client returns a new client. Every address that it dials, with or without TLS, reaches the server.
 func (n *Network) Client() *http.Client {
-	return &http.Client{Transport: whole{&http.Transport{DialContext: n.dial, DialTLSContext: n.dial, MaxIdleConnsPerHost: maxIdle}}}
+	return &http.Client{Transport: buffered{&http.Transport{DialContext: n.dial, DialTLSContext: n.dial, MaxIdleConnsPerHost: maxIdle}}}
 }
 
-// Close ends the server and every connection, and waits until it has ended.
+// Close stops the server, closes its connections and waits for it.
 func (n *Network) Close() error {
 	err := n.server.Close()
 	n.served.Wait()
@@ -73,11 +73,11 @@ func (l listener) Close() error {
 
 func (listener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
-// whole sends requests with bodies of its own. SDKs close theirs as soon as there is an answer; over a pipe that is often
-// before the transport has seen the body's end, and then it gives the connection up in the middle of the answer.
-type whole struct{ *http.Transport }
+// buffered copies request bodies. SDKs close theirs as soon as a response arrives. Over a pipe, that often happens before the transport has
+// read to the end, and it then drops the connection in the middle of the response.
+type buffered struct{ *http.Transport }
 
-func (w whole) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w buffered) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body == nil {
 		return w.Transport.RoundTrip(r)
 	}

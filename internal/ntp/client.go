@@ -16,7 +16,7 @@ import (
 type Answer struct {
 	// Offset is how far the server's clock is ahead of ours; its error is at most half of RTT.
 	Offset time.Duration
-	// RTT is the time on the network, without the server's own.
+	// RTT is the round-trip time, excluding the server's processing time.
 	RTT time.Duration
 	// Stratum is the server's distance from a reference clock, 1 to 15.
 	Stratum int
@@ -25,9 +25,8 @@ type Answer struct {
 // timeout of a query whose context has no deadline.
 const timeout = 5 * time.Second
 
-// Query asks a server once. server is a host or an address, with a port where it is not [Port]. It waits for a valid
-// answer until ctx ends, 5 s at most without a deadline; packets that are not the answer are ignored. A server that is not
-// synchronised or refuses is an error.
+// Query takes one sample from a server, given as HOST or HOST:PORT. It ignores unrelated packets and waits until ctx ends, or for 5 s if
+// ctx has no deadline. It fails if the server is not synchronised or refuses.
 func Query(ctx context.Context, server string) (Answer, error) {
 	if _, _, err := net.SplitHostPort(server); err != nil {
 		server = net.JoinHostPort(server, strconv.Itoa(Port))
@@ -52,8 +51,7 @@ func query(ctx context.Context, server string) (Answer, error) {
 	defer func() { _ = conn.Close() }() // nothing is buffered
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	// A random transmit timestamp tells nobody our clock and cannot be guessed (RFC 9109 has the same reason for ports);
-	// the server only repeats it.
+	// The server only echoes the transmit timestamp. A random one hides our clock and cannot be guessed (compare RFC 9109).
 	var nonce [8]byte
 	if _, err := rand.Read(nonce[:]); err != nil {
 		return Answer{}, err
@@ -81,8 +79,8 @@ func query(ctx context.Context, server string) (Answer, error) {
 	}
 }
 
-// evaluate checks an answer and computes offset and delay (RFC 5905 section 8). elapsed comes from the monotonic clock: a
-// step of the wall clock in between does no harm to it.
+// evaluate checks an answer and computes offset and delay (RFC 5905 section 8). elapsed comes from the monotonic clock, so a step of the
+// wall clock does not affect it.
 func evaluate(p packet, sent time.Time, elapsed time.Duration) (Answer, error) {
 	switch {
 	case p.stratum == 0:

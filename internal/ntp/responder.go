@@ -1,28 +1,29 @@
 package ntp
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
 )
 
-// DefaultStratum is that of a host which tells its own clock (as chrony's "local stratum 10").
+// DefaultStratum is the usual stratum of a host that serves its own clock, as in chrony's "local stratum 10".
 const DefaultStratum = 10
 
 // Responder answers queries with the host's time. The zero value is ready.
 type Responder struct {
-	// Offset is added to the clock. Only tests want another value than 0.
+	// Offset is added to the clock, for tests.
 	Offset time.Duration
 	// Stratum to claim, 1 to 15. Default: DefaultStratum.
 	Stratum uint8
 }
 
-// Serve answers on conn until ctx ends, then closes it and returns nil. It keeps nothing about clients. An answer is as
-// long as the shortest question, so that it cannot amplify a forged one.
+// Serve answers on conn until ctx ends, then closes it and returns nil. It keeps no client state. A response is never longer than its
+// request, so it cannot be used for amplification.
 func (r *Responder) Serve(ctx context.Context, conn net.PacketConn) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	defer func() { _ = conn.Close() }() // perhaps the second time
+	defer func() { _ = conn.Close() }() // It may be closed already.
 	buffer := make([]byte, 1024)
 	for {
 		n, client, err := conn.ReadFrom(buffer)
@@ -41,19 +42,14 @@ func (r *Responder) Serve(ctx context.Context, conn net.PacketConn) error {
 
 func (r *Responder) now() time.Time { return time.Now().Add(r.Offset) }
 
-// answer makes the answer to one packet; only client packets of versions 1 to 4 get one (RFC 5905 section 9.2; RFC 4330
-// section 6 says to repeat the version).
+// answer builds the response to a client packet of version 1 to 4 (RFC 5905 section 9.2), with the same version (RFC 4330 section 6).
 func (r *Responder) answer(data []byte, received time.Time) ([]byte, bool) {
 	p, err := parse(data)
 	if err != nil || p.mode != modeClient || p.version < 1 || p.version > version {
 		return nil, false
 	}
-	stratum := r.Stratum
-	if stratum == 0 {
-		stratum = DefaultStratum
-	}
 	answer := packet{
-		version: p.version, mode: modeServer, stratum: stratum, poll: p.poll,
+		version: p.version, mode: modeServer, stratum: cmp.Or(r.Stratum, DefaultStratum), poll: p.poll,
 		precision: -20, // 2^-20 s: about a microsecond
 		// 127.127.1.1 is the reference id of a local clock by custom (ntpd's refclock type 1).
 		referenceID: 0x7f7f0101, rootDispersion: 1 << 6, // about 1 ms

@@ -31,14 +31,14 @@ type Authority struct {
 	Key  *ecdsa.PrivateKey
 }
 
-// Leaf is what a certificate is issued for.
+// Leaf describes a certificate to issue.
 type Leaf struct {
 	ID ID
 	// Holder distinguishes successive owners of the same name: see [Holder]. Default: the name is enough.
 	Holder string
 	// Key is the subject's public key, P-256.
 	Key crypto.PublicKey
-	// TTL counts from now; it is cut to the authority's own end. Zero or less is refused.
+	// TTL counts from now and must be positive. It is capped at the authority's expiry.
 	TTL time.Duration
 	// Hosts are DNS names or addresses for clients that check host names. Only servers may have them.
 	Hosts []string
@@ -56,7 +56,7 @@ func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial,
-		// The year keeps two authorities apart for people; machines tell them apart by key.
+		// The date helps people to distinguish authorities; programs use the key.
 		Subject:               pkix.Name{CommonName: "Provisionr " + cluster + " " + now.UTC().Format("2006-01-02")},
 		NotBefore:             now.Add(-Backdate),
 		NotAfter:              now.Add(AuthorityTTL),
@@ -113,15 +113,15 @@ func (a *Authority) Issue(l Leaf, now time.Time) (*x509.Certificate, error) {
 	return sign(template, a.Cert, l.Key, a.Key)
 }
 
-// RenewAt is when a certificate has half of its life behind it.
+// RenewAt returns the midpoint of a certificate's lifetime.
 func RenewAt(cert *x509.Certificate) time.Time {
 	return cert.NotBefore.Add(cert.NotAfter.Sub(cert.NotBefore) / 2)
 }
 
-// Holder returns what a certificate says of its holder beside the name, or "".
+// Holder returns the Leaf.Holder that a certificate was issued with, or "".
 func Holder(cert *x509.Certificate) string { return cert.Subject.SerialNumber }
 
-// Issued is when a certificate was made, by the clock of who signed it.
+// Issued returns when a certificate was signed, by the issuer's clock.
 func Issued(cert *x509.Certificate) time.Time { return cert.NotBefore.Add(Backdate) }
 
 // Serial returns a certificate's serial number in lower case hexadecimal.

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// WriteFile replaces a file whole: temporary file beside it with mode 0600, fsync, rename, fsync of the directory.
+// WriteFile replaces a file atomically and durably. The new file has mode 0600.
 func WriteFile(path string, data []byte) error {
 	if err := writeFile(path, data); err != nil {
 		return errs.New(errs.Internal, "cannot write %s: %w", path, err)
@@ -64,8 +64,8 @@ const (
 	rootsFile = "roots.pem"
 )
 
-// Store is one party's identity in a directory: its key, its certificate and the roots that it trusts.
-// Its methods may be called concurrently; Put by one caller at a time.
+// Store keeps an identity in a directory: its key, certificate and trusted roots. It is safe for concurrent use, except that calls to Put
+// must not overlap.
 type Store struct {
 	dir   string
 	key   *ecdsa.PrivateKey
@@ -73,8 +73,8 @@ type Store struct {
 	roots atomic.Pointer[[]*x509.Certificate]
 }
 
-// OpenStore opens the identity in dir; the directory (mode 0700) and the key are made where missing.
-// A certificate that does not belong to the key is an error: somebody copied half an identity.
+// OpenStore opens the identity in dir, creating the directory (mode 0700) and key if necessary. It fails if the certificate does not match
+// the key, as after an incomplete copy.
 func OpenStore(dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, errs.New(errs.Internal, "cannot make identity directory: %w", err)

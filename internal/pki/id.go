@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Kind is what sort of party an identity is.
+// Kind is the type of an identity.
 type Kind string
 
 // The kinds of identities.
@@ -25,9 +25,9 @@ type ID struct {
 	Name    string
 }
 
-// segment reports whether s is a trust domain and a path segment as the SPIFFE ID specification allows them (sections 2.1
-// and 2.2), in lower case, begun by a letter or digit, and no longer than a DNS label.
-func segment(s string) bool {
+// validSegment reports whether s is valid as a SPIFFE trust domain and path segment (sections 2.1 and 2.2), is in lower case, starts with a
+// letter or digit, and fits a DNS label.
+func validSegment(s string) bool {
 	for i, c := range []byte(s) {
 		word := 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
 		if !word && (i == 0 || c != '.' && c != '_' && c != '-') {
@@ -40,7 +40,7 @@ func segment(s string) bool {
 // Valid reports whether the identity can be written as a URI and read back the same.
 func (id ID) Valid() bool {
 	known := id.Kind == Server || id.Kind == Agent || id.Kind == User
-	return known && segment(id.Cluster) && segment(id.Name)
+	return known && validSegment(id.Cluster) && validSegment(id.Name)
 }
 
 // URI returns spiffe://CLUSTER/KIND/NAME.

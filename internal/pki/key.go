@@ -67,7 +67,7 @@ func NewCSR(key crypto.Signer) ([]byte, error) {
 	return der, nil
 }
 
-// ParseCSR returns the public key of a PKCS #10 request in DER whose signature is right. All names in it are ignored.
+// ParseCSR verifies a PKCS #10 request in DER and returns its public key. Names in the request are ignored.
 func ParseCSR(der []byte) (*ecdsa.PublicKey, error) {
 	if len(der) > maxPEM {
 		return nil, errs.New(errs.Invalid, "cannot parse certificate request: longer than %d bytes", maxPEM)

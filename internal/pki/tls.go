@@ -10,24 +10,23 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// ServerConfig says how a listener presents itself and whom it lets in.
+// ServerConfig sets a listener's identity and the clients that it accepts.
 type ServerConfig struct {
-	// Certificate is asked at each handshake. Required. Its chain should include the root, for clients that pin it.
+	// Certificate is called at each handshake. Required. Its chain should include the root, for clients that pin it.
 	Certificate func() (*tls.Certificate, error)
-	// Roots are asked at each handshake. Required.
+	// Roots is called at each handshake. Required.
 	Roots func() []*x509.Certificate
 	// Cluster that clients must belong to. Required.
 	Cluster string
-	// Clients are the kinds of identities that may connect; none lets every kind in.
+	// Clients are the kinds of identities that may connect. Default: all.
 	Clients []Kind
-	// Optional admits connections without a client certificate; one that is presented must be right all the same.
+	// Optional admits connections without a client certificate. A certificate that is presented must still be valid.
 	Optional bool
-	// ExpiredGrace admits client certificates that ended less than this ago. Where it is not zero, handlers must
-	// check [Expired] for all but renewal.
+	// ExpiredGrace admits client certificates for this long after expiry. If set, all handlers except renewal must check [Expired].
 	ExpiredGrace time.Duration
-	// Late says who may connect with a certificate that is not good at this time: see [VerifyLate]. Default: nobody.
+	// Late selects clients whose certificates are accepted outside their validity period: see [VerifyLate]. Default: none.
 	Late func(ID, *x509.Certificate) bool
-	// Protocols are offered by ALPN, most wanted first. Default: none.
+	// Protocols are offered by ALPN, in order of preference. Default: none.
 	Protocols []string
 	// Now is the clock. Default: time.Now.
 	Now func() time.Time
@@ -85,22 +84,22 @@ func (c *ServerConfig) verifyClient(cs tls.ConnectionState) error {
 	return expect(id, c.Cluster, c.Clients, "")
 }
 
-// Expired reports whether a certificate is past its end.
+// Expired reports whether a certificate has expired.
 func Expired(cert *x509.Certificate, now time.Time) bool { return now.After(cert.NotAfter) }
 
-// ClientConfig says how a client presents itself and whom it believes to be the server.
+// ClientConfig sets a client's identity and the servers that it trusts.
 type ClientConfig struct {
-	// Certificate is asked at each handshake. Default: none is presented.
+	// Certificate is called at each handshake. Default: none is presented.
 	Certificate func() (*tls.Certificate, error)
-	// Roots are asked at each handshake. Required unless Pins are given.
+	// Roots is called at each handshake. Required unless Pins are given.
 	Roots func() []*x509.Certificate
-	// Pins replace the roots, and time is not looked at: see [VerifyPinnedChain].
+	// Pins replace the roots and disable the check of validity periods: see [VerifyPinnedChain].
 	Pins []string
 	// Cluster of the server. Default: any.
 	Cluster string
 	// Name of the member that must answer. Default: any member.
 	Name string
-	// Late says which servers are believed with a certificate that is not good at this time: see [VerifyLate]. Default: none.
+	// Late selects servers whose certificates are accepted outside their validity period: see [VerifyLate]. Default: none.
 	Late func(ID, *x509.Certificate) bool
 	// Protocols are offered by ALPN. Default: none.
 	Protocols []string
@@ -121,7 +120,7 @@ func ClientTLS(c ClientConfig) (*tls.Config, error) {
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: slices.Clone(c.Protocols),
-		// Host names are not checked, the chain and the identity are: by VerifyConnection, with roots as of now.
+		// VerifyConnection checks the chain and the identity against the current roots, instead of the host name.
 		InsecureSkipVerify: true,
 		ClientSessionCache: c.Sessions,
 		Time:               c.Now,

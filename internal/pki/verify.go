@@ -32,8 +32,8 @@ func Verify(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKeyUsag
 	return id, nil
 }
 
-// VerifyLate is [Verify] for whoever is known by name and key beside the certificate: it counts too where it has ended, or has not
-// begun by the clock here, if late says so. Nobody is locked out then because a host was off, or its clock is wrong.
+// VerifyLate is like [Verify], but also accepts an expired or not yet valid certificate if late recognises its name and key. This prevents
+// a lockout after a long shutdown or with a wrong clock.
 func VerifyLate(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKeyUsage, late func(ID, *x509.Certificate) bool) (ID, error) {
 	id, err := Verify(chain, roots, now, use)
 	if err == nil || late == nil || len(chain) == 0 {
@@ -48,8 +48,7 @@ func VerifyLate(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKey
 	return ID{}, err
 }
 
-// laterBeginning is a time at which a leaf and the authority that signed it are both good. A leaf never outlives its authority,
-// and both begin an hour before they were made.
+// laterBeginning returns a time at which a leaf and its authority are both valid. A leaf never outlives its authority.
 func laterBeginning(leaf, root *x509.Certificate) time.Time {
 	if root.NotBefore.After(leaf.NotBefore) {
 		return root.NotBefore
@@ -57,16 +56,16 @@ func laterBeginning(leaf, root *x509.Certificate) time.Time {
 	return leaf.NotBefore
 }
 
-// explain gives the usual two causes, time and a foreign authority, a hint.
+// explain adds a hint for the two usual causes: the time and an unknown authority.
 func explain(err error, leaf *x509.Certificate, now time.Time) error {
 	e := errs.New(errs.Unauthenticated, "cannot verify certificate: %w", err)
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.Before(leaf.NotBefore):
-		return e.WithHint("the clock here says %s, before the certificate begins: check the clocks on both sides", now.UTC().Format(time.RFC3339))
+		return e.WithHint("the certificate is not yet valid at the local time %s: check the clocks on both sides", now.UTC().Format(time.RFC3339))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return e.WithHint("the certificate ended at %s: renew it, or check the clocks on both sides", leaf.NotAfter.UTC().Format(time.RFC3339))
+		return e.WithHint("the certificate expired at %s: renew it, or check the clocks on both sides", leaf.NotAfter.UTC().Format(time.RFC3339))
 	case errors.As(err, &unknown):
 		return e.WithHint("it was issued by another cluster, or by an authority that is retired")
 	}
@@ -81,9 +80,8 @@ func pool(certs []*x509.Certificate) *x509.CertPool {
 	return p
 }
 
-// VerifyPinnedChain returns a check for tls.Config.VerifyConnection that trusts a server of the cluster whose chain
-// holds a certificate with one of the pins (see [SPKIPin]) that signed the first certificate. It does not look at the
-// time, for it serves Join, which comes before the clock is right. An empty cluster matches every cluster.
+// VerifyPinnedChain returns a tls.Config.VerifyConnection that trusts a server of the cluster if a pinned certificate in its chain (see
+// [SPKIPin]) signed its leaf. It ignores the time, because a machine joins before its clock is set. An empty cluster matches any.
 func VerifyPinnedChain(pins []string, cluster string) func(tls.ConnectionState) error {
 	pins = slices.Clone(pins)
 	return func(cs tls.ConnectionState) error {
@@ -107,7 +105,7 @@ func VerifyPinnedChain(pins []string, cluster string) func(tls.ConnectionState) 
 	}
 }
 
-// expect checks an identity that was verified. Empty wants match everything.
+// expect checks a verified identity. Empty arguments match everything.
 func expect(id ID, cluster string, kinds []Kind, name string) error {
 	switch {
 	case cluster != "" && id.Cluster != cluster:

@@ -1,24 +1,24 @@
 // Package port defines the ports that Provisionr listens on.
 package port
 
-// Ports of servers, each unless configured otherwise.
+// Default ports of servers.
 const (
 	// API serves gRPC, REST, the console and booting machines.
 	API = 7443
-	// Agents is where agents call.
+	// Agents accepts connections from agents.
 	Agents = 7444
-	// Members is where the other servers call.
+	// Members accepts connections from the other servers.
 	Members = 7445
 )
 
 // Ports of machines.
 const (
-	// SSH is sshd's.
+	// SSH is the port of sshd.
 	SSH = 22
-	// Greeting greets with the machine's id (TCP), so that a server or a peer can confirm that the machine is reached.
+	// Greeting (TCP) sends the machine's ID, so that a server or peer can confirm that the machine is reachable.
 	Greeting = 7446
-	// Canary listens (TCP) and is dropped by the machine's own firewall, which proves that it drops.
+	// Canary (TCP) has a listener but is blocked, which lets peers prove that the host firewall drops traffic.
 	Canary = 7447
-	// WireGuard is where members of a Vpn listen (UDP), unless the Vpn has another port.
+	// WireGuard (UDP) is the default port of a VPN.
 	WireGuard = 51820
 )

@@ -15,20 +15,19 @@ type Schedule struct {
 	zone  *time.Location
 }
 
-// Parse reads five fields (minute, hour, day of the month, month, day of the week) and the name of a time zone, which is UTC where
-// it is empty.
+// Parse reads five fields (minute, hour, day of month, month, day of week) in a time zone, by default UTC.
 func Parse(text, timezone string) (Schedule, error) {
 	zone, err := time.LoadLocation(timezone)
 	if err != nil || timezone == "Local" {
-		return Schedule{}, errs.New(errs.Invalid, "there is no time zone %q", timezone).WithHint("as Europe/Berlin")
+		return Schedule{}, errs.New(errs.Invalid, "there is no time zone %q", timezone).WithHint("for example Europe/Berlin")
 	}
 	times, err := cron.ParseStandard(text)
 	if err != nil {
-		return Schedule{}, errs.New(errs.Invalid, "%q is no schedule: %w", text, err).
-			WithHint(`as "0 3 * * sun": minute, hour, day of the month, month, day of the week`)
+		return Schedule{}, errs.New(errs.Invalid, "%q is not a schedule: %w", text, err).
+			WithHint(`for example "0 3 * * sun": minute, hour, day of the month, month, day of the week`)
 	}
 	return Schedule{times, zone}, nil
 }
 
-// Next returns the first time after another; zero if there is none.
+// Next returns the first scheduled time after the given one, or the zero time if there is none.
 func (s Schedule) Next(after time.Time) time.Time { return s.times.Next(after.In(s.zone)) }

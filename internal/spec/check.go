@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ValidateAll checks a set of objects, and their references to each other and to what options know.
+// ValidateAll checks a set of objects, and their references to each other and to existing objects.
 func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 	docs := make([]*document, 0, len(objects))
 	for _, o := range objects {
@@ -17,7 +17,7 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 		if Message(o) == nil || !Message(o).ProtoReflect().IsValid() {
 			d.object = nil
 			d.complain("", "one of "+list(Kinds()), "the object has no kind")
-		} else if instead, ok := notWritten(KindOf(o)); ok {
+		} else if instead, ok := generatedKind(KindOf(o)); ok {
 			d.complain("kind", instead, "%s cannot be declared in a manifest", KindOf(o))
 		}
 		docs = append(docs, d)
@@ -25,7 +25,7 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 	return check(docs, options).err()
 }
 
-// check runs the rules over decoded documents and returns all problems of all of them.
+// check validates decoded documents and returns all their problems.
 func check(docs []*document, options Options) Problems {
 	var all Problems
 	for _, d := range docs {
@@ -52,7 +52,7 @@ func checkKindRules(d *document) {
 		checkZone(d, o.Zone.GetSpec())
 	case *provisionrv1.Object_Network:
 		checkNetwork(d, o.Network.GetSpec())
-		checkOffers(d, o.Network.GetSpec())
+		checkMirrorsAndProxy(d, o.Network.GetSpec())
 	case *provisionrv1.Object_Vpn:
 		checkVpn(d, o.Vpn.GetSpec())
 	case *provisionrv1.Object_VpnPeer:
@@ -64,7 +64,7 @@ func checkKindRules(d *document) {
 	}
 }
 
-// unique complains about every key that comes a second time. Empty keys are left to other rules.
+// unique reports duplicate keys. Empty keys are left to other rules.
 func (d *document) unique(path string, n int, key func(int) (field, value string)) {
 	first := map[string]int{}
 	for i := range n {
@@ -139,7 +139,7 @@ func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	}
 }
 
-// hasControl reports what an agent would refuse in a text of one line, and with it the whole desired state.
+// hasControl reports whether s has a control character. In a one-line field, that makes an agent reject its whole desired state.
 func hasControl(s string) bool { return strings.ContainsFunc(s, unicode.IsControl) }
 
 func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
@@ -187,7 +187,7 @@ func isHost(s string) bool {
 			}
 		}
 	}
-	// A name whose last label is all digits is an address gone wrong, as 10.88.0.256.
+	// A name whose last label is all digits is a mistyped address, such as 10.88.0.256.
 	last := name[strings.LastIndexByte(name, '.')+1:]
 	return strings.Trim(last, "0123456789") != ""
 }

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"slices"
@@ -40,7 +41,7 @@ func checkGroups(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// number writes an optional number; empty if there is none.
+// number formats an optional number, or returns "".
 func number(n *uint32) string {
 	if n == nil {
 		return ""
@@ -75,7 +76,7 @@ func checkUsers(d *document, users []*provisionrv1.UserAccount) {
 	}
 }
 
-// checkAccount checks what an account is made with.
+// checkAccount checks an account's home, ID and sudo rules.
 func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	switch home := u.Home; {
 	case home == "" || home[0] != '/':
@@ -84,7 +85,7 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	case path.Clean(home) != home:
 		d.complain(join(p, "home"), "write "+path.Clean(home), "%s is not a clean path", show(home))
 	case systemDirectory(home):
-		d.complain(join(p, "home"), "for example /home/"+or(u.Name, "ops"), "%s belongs to the operating system", home)
+		d.complain(join(p, "home"), "for example /home/"+cmp.Or(u.Name, "ops"), "%s belongs to the operating system", home)
 	}
 	if u.Name == root && u.Uid != nil {
 		d.complain(join(p, "uid"), "remove it", "the uid of root is 0")
@@ -101,7 +102,7 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	}
 }
 
-// checkKey checks a line of authorized_keys; seen has the keys before it.
+// checkKey checks a line of authorized_keys. seen holds the account's earlier keys.
 func checkKey(d *document, p, line string, index int, seen map[string]int) {
 	const hint = "paste the one line of a .pub file, for example ssh-ed25519 AAAA... you@host"
 	line = strings.TrimSpace(line)
@@ -144,7 +145,7 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 	first := map[string]string{}
 	for _, keyword := range slices.Sorted(maps.Keys(s.GetSettings())) {
 		p, fold := under("spec.ssh.settings", keyword), strings.ToLower(keyword)
-		if instead, ok := oursInSSH()[fold]; ok {
+		if instead, ok := managedSSHKeywords()[fold]; ok {
 			d.complain(p, instead, "%s conflicts with a setting that Provisionr manages", keyword)
 			continue
 		}
@@ -157,8 +158,8 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 	}
 }
 
-// oursInSSH are keywords of sshd_config(5), in small letters, that are decided elsewhere, with where.
-func oursInSSH() map[string]string {
+// managedSSHKeywords maps the lower-case sshd_config(5) keywords that Provisionr sets to a hint about what to use instead.
+func managedSSHKeywords() map[string]string {
 	const (
 		passwords   = "use spec.ssh.passwordLogin"
 		authorities = "the cluster manages SSH certificates: remove it, or set spec.ssh.certificatesDisabled"

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"path"
 	"strings"
@@ -10,14 +11,14 @@ import (
 	"github.com/provisionr/provisionr/internal/tmpl"
 )
 
-// claim is a path that something of a pool writes.
+// claim records which entry of a pool writes a path.
 type claim struct {
 	where, what string
-	// leaf says that nothing can be below it.
+	// leaf is set if the path is not a directory.
 	leaf bool
 }
 
-// checkPaths complains about a path that two things of a pool write, and about one below what is no directory.
+// checkPaths reports paths that a pool declares twice, or below a file or link.
 func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 	var order []string
 	claims := map[string]claim{}
@@ -44,7 +45,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 		put(at("spec.downloads", i), v.Path, "a file", !v.Extract)
 	}
 	if swap := spec.Swap; swap.GetSizeMib() > 0 {
-		put("spec.swap", or(swap.Path, "/swapfile"), "a file", true)
+		put("spec.swap", cmp.Or(swap.Path, "/swapfile"), "a file", true)
 	}
 	for i, f := range spec.Filesystems {
 		// A file system may be mounted on a directory that is declared for its owner and mode.
@@ -112,8 +113,8 @@ func managedPaths() map[string]string {
 	}
 }
 
-// oursBelow are directories that nobody but Provisionr or the kernel writes to.
-func oursBelow() []string {
+// reservedDirectories lists the directories that only Provisionr or the system writes to.
+func reservedDirectories() []string {
 	return []string{"/etc/provisionr", "/var/lib/provisionr-agent", "/usr/local/lib/provisionr", "/etc/systemd/system/provisionr-agent.service.d", "/etc/ssh/provisionr_principals", "/proc", "/sys", "/dev", "/run", "/boot"}
 }
 
@@ -134,7 +135,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 		d.complain(where, instead, "%s is managed by Provisionr or the system", file)
 		return
 	}
-	for _, dir := range oursBelow() {
+	for _, dir := range reservedDirectories() {
 		if file == dir || strings.HasPrefix(file, dir+"/") {
 			d.complain(where, "", "nothing below %s can be declared", dir)
 			return
@@ -171,7 +172,7 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// checkTemplate maps the position within the template to one in the manifest, where the text is known.
+// checkTemplate checks a template, and maps the position of an error to the manifest if possible.
 func checkTemplate(d *document, p, text string, data tmpl.Data) {
 	err := tmpl.Check(text, data)
 	if err == nil || d.hasProblem(p) {
@@ -185,7 +186,7 @@ func checkTemplate(d *document, p, text string, data tmpl.Data) {
 	}
 	place, ok := d.places[p]
 	if !ok || place.firstLine == place.value.line {
-		// A quoted or plain text: escapes and folding move its lines, so point at its beginning.
+		// Escapes and folding shift the lines of a quoted or plain scalar, so point at its beginning.
 		d.complain(p, hint, "%v", err)
 		return
 	}
@@ -193,5 +194,5 @@ func checkTemplate(d *document, p, text string, data tmpl.Data) {
 	d.complainAt(position{line, max(e.Column+d.indent(p), 1)}, p, hint, "%s", e.Message)
 }
 
-// indent is how far a block scalar is indented, as far as is known: two columns more than its key.
+// indent estimates the indentation of a block scalar as two columns more than its key.
 func (d *document) indent(p string) int { return d.places[p].key.column + 1 }

@@ -68,13 +68,13 @@ func otherPort(p firewall.Ports) string {
 	return "use another port"
 }
 
-// checkSource checks a word of FirewallRule.from or EgressRule.to.
+// checkSource checks an entry of FirewallRule.from or EgressRule.to.
 func checkSource(d *document, p, text string, spec *provisionrv1.PoolSpec) {
 	source, err := firewall.ParseSource(text)
 	if err != nil {
 		hint := errs.HintOf(err)
 		if hint == firewall.Hint {
-			hint = cmp.Or(near(text, []string{"any", "network", "self", "vpn"}), hint)
+			hint = cmp.Or(didYouMean(text, []string{"any", "network", "self", "vpn"}), hint)
 		}
 		d.complain(p, hint, "%s", err)
 		return

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ func checkScaling(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	switch {
 	case s.Demand != nil:
 		checkDemand(d, s.Demand)
-		if len(s.Demand.Command) > 0 && or(s.Demand.Pool, pool) == pool && s.Min+s.Spare == 0 {
+		if len(s.Demand.Command) > 0 && cmp.Or(s.Demand.Pool, pool) == pool && s.Min+s.Spare == 0 {
 			d.complain("spec.scaling.demand.pool", "name another pool, or set scaling.min to 1", "is needed: once this pool is empty, no machine could run the command")
 		}
 	case len(s.Schedule) == 0 && (s.Spare == 0 || spec.Jobs == nil) && !d.misspelt["spec.scaling"]:

@@ -8,7 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// checkMachines checks what a pool wants of its provider, by the rules that hold for every kind of provider.
+// checkMachines checks hardware, image and placement by the rules that all kinds of provider share.
 func checkMachines(d *document, spec *provisionrv1.PoolSpec) {
 	h := spec.GetHardware()
 	for i, t := range h.GetTypes() {
@@ -51,7 +51,7 @@ func checkDisk(d *document, path string, disk *provisionrv1.Disk) {
 	}
 }
 
-// checkWord complains about a name of the provider's that cannot be one.
+// checkWord rejects characters that cannot occur in a provider's identifier.
 func checkWord(d *document, path, word, what, hint string) {
 	if strings.ContainsAny(word, " \t,;\"'`$&|<>") || hasControl(word) {
 		d.complain(path, hint, "%s is not %s", show(word), what)

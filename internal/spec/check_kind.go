@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -9,13 +10,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// kindRules say what a kind of provider has to offer. What it has not is refused before anybody asks it.
+// kindRules lists the features of a kind of provider. Others are rejected without calling the provider.
 type kindRules struct {
 	// images lists the supported image selectors.
 	images []string
-	// types, disks and spot: machine types, disks beside the root disk's size, capacity that is taken back.
+	// types, disks and spot are set if it supports machine types, data disks and disk options, and spot capacity.
 	types, disks, spot bool
-	// placement are the fields of Placement that mean something to it.
+	// placement lists the supported fields of Placement.
 	placement []string
 	// network says how its networks get their addresses.
 	network networkRule
@@ -32,13 +33,12 @@ const (
 	cloudNetwork networkRule = iota
 	// eitherNetwork exists at the provider; Provisionr may assign the addresses.
 	eitherNetwork
-	// hostNetwork is made on the owner's host, with the range and the addresses that Provisionr gives.
+	// hostNetwork is created on the owner's host, and Provisionr assigns the addresses.
 	hostNetwork
-	// foreignNetwork is what a person says it is.
+	// foreignNetwork is managed by the user.
 	foreignNetwork
 )
 
-// rulesOf returns the rules of a kind; false for one that has none.
 func rulesOf(kind string) (kindRules, bool) {
 	all := []string{"zones", "group", "publicAddress", "ipv6", "keyPair", "identity", "publicNetwork", "spread", "firewallGroups", "publicAddresses", "metadataHops"}
 	r, ok := map[string]kindRules{
@@ -63,7 +63,7 @@ func Cloud(kind string) bool {
 	return ok && (r.network == cloudNetwork || r.network == eitherNetwork)
 }
 
-// provider returns the provider of that name, of the set or of what options know; nil if there is none.
+// provider looks up a provider in the set, then among the existing ones. It returns nil if there is none.
 func (s *set) provider(name string) *provisionrv1.Provider {
 	if d := s.objects["Provider/"+name]; d != nil {
 		return d.object.GetProvider()
@@ -74,9 +74,9 @@ func (s *set) provider(name string) *provisionrv1.Provider {
 	return nil
 }
 
-// poolOfKind checks what a pool wants against what its provider's kind has.
-func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
-	name := or(spec.GetProvider(), LocalName)
+// checkPoolSupport rejects settings that the pool's provider does not support.
+func (s *set) checkPoolSupport(d *document, spec *provisionrv1.PoolSpec) {
+	name := cmp.Or(spec.GetProvider(), LocalName)
 	p := s.provider(name)
 	kind := ProviderKind(p)
 	if p == nil && name == LocalName {
@@ -115,7 +115,7 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 		no("spec.spot", "spot capacity")
 	}
 	if rules.sharedKernel {
-		hostGlobal(d, spec, kind)
+		checkSharedKernel(d, spec, kind)
 	}
 	for _, given := range selectors(spec.GetImage()) {
 		switch {
@@ -129,7 +129,7 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 	if i := spec.GetImage(); kind == "aws" && i.GetName() != "" && i.GetOwner() == "" {
 		d.complain("spec.image.owner", "self, amazon, or an account ID", "is missing: anybody may publish an image under any name")
 	}
-	placement(d, spec.GetPlacement(), kind, rules)
+	checkPlacement(d, spec.GetPlacement(), kind, rules)
 	for i, z := range spec.GetPlacement().GetZones() {
 		if region := p.GetSpec().GetAws().GetRegion(); region != "" && p.GetSpec().GetAws().GetEc2().GetUrl() == "" && !strings.HasPrefix(z, region) {
 			d.complain(at("spec.placement.zones", i), "for example "+region+"a", "%s is not in the provider's region %s", show(z), region)
@@ -140,8 +140,8 @@ func (s *set) poolOfKind(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// hostGlobal complains about what belongs to the host that the machines of a pool share.
-func hostGlobal(d *document, spec *provisionrv1.PoolSpec, kind string) {
+// checkSharedKernel rejects settings that containers share with their host.
+func checkSharedKernel(d *document, spec *provisionrv1.PoolSpec, kind string) {
 	shared := func(given bool, path, what string) {
 		if given {
 			d.complain(path, "use a provider of kind qemu, or a cloud", "machines of a provider of kind %s share %s with their host", kind, what)
@@ -158,7 +158,7 @@ func hostGlobal(d *document, spec *provisionrv1.PoolSpec, kind string) {
 	shared(spec.GetOsPolicy().GetApparmor() != "", "spec.osPolicy.apparmor", "AppArmor")
 }
 
-func placement(d *document, p *provisionrv1.Placement, kind string, rules kindRules) {
+func checkPlacement(d *document, p *provisionrv1.Placement, kind string, rules kindRules) {
 	for _, f := range []struct {
 		name  string
 		given bool
@@ -174,8 +174,8 @@ func placement(d *document, p *provisionrv1.Placement, kind string, rules kindRu
 	}
 }
 
-// networkOfKind checks a network against what its provider's kind does with networks.
-func (s *set) networkOfKind(d *document, n *provisionrv1.NetworkSpec) {
+// checkNetworkSupport rejects settings that the network's provider does not support.
+func (s *set) checkNetworkSupport(d *document, n *provisionrv1.NetworkSpec) {
 	p := s.provider(n.GetProvider())
 	kind := ProviderKind(p)
 	rules, ok := rulesOf(kind)

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -16,8 +17,7 @@ const apexName = "@"
 // maxFullName bounds a whole name without final dot (RFC 1035 section 2.3.4), in bytes.
 const maxFullName = 253
 
-// checkRecords checks static records as far as their owner shows them. The domain is empty where it is not known; the apex is
-// for zones only.
+// checkRecords checks the static records of one zone or pool. The domain may be unknown (empty). Only zones may use the apex.
 func checkRecords(d *document, path, domain string, apex bool, records []*provisionrv1.StaticRecord) {
 	d.unique(path, len(records), func(i int) (string, string) { return "name", records[i].Name })
 	for i, r := range records {
@@ -96,7 +96,7 @@ func checkTarget(d *document, path, target, domain string) {
 	}
 }
 
-// absolute returns the whole name, without final dot, of one that is relative to a domain unless it has a final dot.
+// absolute returns the fully qualified name without a trailing dot. A name that does not end in a dot is relative to domain.
 func absolute(name, domain string) string {
 	if full, ok := strings.CutSuffix(name, "."); ok || domain == "" {
 		return full
@@ -104,7 +104,7 @@ func absolute(name, domain string) string {
 	return name + "." + domain
 }
 
-// checkLoops complains about aliases of each other.
+// checkLoops reports CNAME cycles.
 func checkLoops(d *document, path, domain string, records []*provisionrv1.StaticRecord) {
 	targets := map[string]string{}
 	for _, r := range records {
@@ -147,7 +147,6 @@ func isCAA(text string) bool {
 	return !strings.ContainsFunc(value, foreign) && !strings.ContainsFunc(tag, odd)
 }
 
-// checkTransfer checks who may have copies of a zone.
 func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 	t := z.GetTransfer()
 	if t == nil {
@@ -179,10 +178,7 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 			d.complain(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", show(s.Address))
 		}
 		if s.Key != "" && !slices.Contains(names, s.Key) {
-			hint := near(s.Key, names)
-			if hint == "" && len(names) > 0 {
-				hint = oneOf(names)
-			}
+			hint := cmp.Or(didYouMean(s.Key, names), oneOf(names))
 			d.complain(p+".key", hint, "there is no key %s in spec.transfer.keys", show(s.Key))
 		}
 	}
@@ -201,17 +197,15 @@ func isSecondary(text string) bool {
 	return address.Zone() == "" && !address.IsUnspecified() && !address.IsMulticast() && !address.Is4In6()
 }
 
-// checkEndpoints checks what the machines of a pool offer.
 func checkEndpoints(d *document, endpoints []*provisionrv1.PoolEndpoint) {
 	d.unique("spec.endpoints", len(endpoints), func(i int) (string, string) {
 		if endpoints[i].Service == "" {
 			return "", ""
 		}
-		return "service", endpoints[i].Service + "/" + or(endpoints[i].Protocol, "tcp")
+		return "service", endpoints[i].Service + "/" + cmp.Or(endpoints[i].Protocol, "tcp")
 	})
 }
 
-// checkReverse checks how the reverse zones of a network are cut.
 func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	switch {
 	case n.GetReverse() != "classless":
@@ -222,9 +216,8 @@ func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix)
 	}
 }
 
-// recordNames registers the static records and endpoints of the set. A name of a machine is complained about where the record
-// is: machines come by themselves.
-func (s *set) recordNames(docs []*document) {
+// claimRecordNames registers static records and endpoints. A conflict with a machine's generated name is reported at the record.
+func (s *set) claimRecordNames(docs []*document) {
 	for _, d := range docs {
 		if d.object == nil || s.objects[KindOf(d.object)+"/"+Name(d.object)] != d {
 			continue
@@ -238,13 +231,13 @@ func (s *set) recordNames(docs []*document) {
 		case *provisionrv1.Object_Pool:
 			zone, owner, records = zoneOf(o.Pool), "pool "+Name(d.object), o.Pool.GetSpec().GetRecords()
 			for i, e := range o.Pool.GetSpec().GetEndpoints() {
-				s.claim(d, zone, owner, at("spec.endpoints", i), "_"+e.GetService()+"._"+or(e.GetProtocol(), "tcp")+"."+Name(d.object))
+				s.claim(d, zone, owner, at("spec.endpoints", i), "_"+e.GetService()+"._"+cmp.Or(e.GetProtocol(), "tcp")+"."+Name(d.object))
 			}
 		}
 		for i, r := range records {
 			path := at("spec.records", i) + ".name"
 			if pool, index := firewall.SplitSlot(r.GetName()); index > 0 {
-				if other := s.objects["Pool/"+pool].poolSpec(); other != nil && or(other.GetZone(), defaultName) == zone && index <= uint64(other.GetSize()) {
+				if other := s.objects["Pool/"+pool].poolSpec(); other != nil && cmp.Or(other.GetZone(), defaultName) == zone && index <= uint64(other.GetSize()) {
 					d.complain(path, "use another name", "%s is the name of a machine of pool %s", show(r.GetName()), pool)
 					continue
 				}
@@ -255,7 +248,7 @@ func (s *set) recordNames(docs []*document) {
 	}
 }
 
-// checkRecordLength checks the length of a pool's record where the set has its zone.
+// checkRecordLength checks the length of a pool's record if its zone is in the set.
 func (s *set) checkRecordLength(d *document, path, zone, name string) {
 	if other := s.objects["Zone/"+zone]; other != nil && other != d {
 		if n := len(name) + 1 + len(other.object.GetZone().GetSpec().GetDomain()); n > maxFullName {
@@ -264,7 +257,7 @@ func (s *set) checkRecordLength(d *document, path, zone, name string) {
 	}
 }
 
-// poolSpec returns what a document says of a pool; nil for none.
+// poolSpec returns nil unless d is a pool.
 func (d *document) poolSpec() *provisionrv1.PoolSpec {
 	if d == nil {
 		return nil

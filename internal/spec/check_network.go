@@ -56,8 +56,7 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// checkOffers checks what a network has for its machines beside addresses.
-func checkOffers(d *document, n *provisionrv1.NetworkSpec) {
+func checkMirrorsAndProxy(d *document, n *provisionrv1.NetworkSpec) {
 	for _, from := range slices.Sorted(maps.Keys(n.GetPackageMirrors())) {
 		checkLine(d, under("spec.packageMirrors", from), from)
 		checkLine(d, under("spec.packageMirrors", from), n.PackageMirrors[from])
@@ -88,7 +87,7 @@ func checkVpn(d *document, v *provisionrv1.VpnSpec) {
 	checkRoutes(d, v.GetRoutes(), prefix, "the vpn's own range")
 }
 
-// checkRoutes complains about routes that a Vpn's own range makes pointless: one within it would take addresses from it.
+// checkRoutes rejects routes inside the VPN's own range, which would divert its addresses.
 func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
 	for i, text := range routes {
 		route, err := netip.ParsePrefix(text)
@@ -111,9 +110,8 @@ func checkVpnPeer(d *document, p *provisionrv1.VpnPeerSpec) {
 	}
 }
 
-// ranges checks that the ranges of the set's Vpns overlap neither with each other nor with Networks, and that no key is used
-// twice.
-func (s *set) ranges(docs []*document) {
+// checkVpnConflicts rejects VPN ranges that overlap each other or a network, and peer keys that are used twice.
+func (s *set) checkVpnConflicts(docs []*document) {
 	type owner struct {
 		what   string
 		prefix netip.Prefix

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -11,8 +12,8 @@ import (
 
 var looksLikeSlot = regexp.MustCompile(`^.+-[1-9][0-9]*$`)
 
-// Assumptions are the names of all proofs, as `provisionr verify` shows them: machines make these of themselves and,
-// some, as peer.dns and vpn.peer, of each other. What a pool does not ask for is not proven.
+// Assumptions returns the names of all proofs, as `provisionr verify` shows them. Most are checked by the machine itself, and some, such as
+// peer.dns, by its peers. A pool gets only the proofs that its spec needs.
 func Assumptions() []string {
 	return []string{
 		"os", "packages", "files", "users", "hostname", "dns.forward", "dns.reverse", "clock", "firewall", "services", "ssh",
@@ -85,16 +86,13 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkScaling(d, name, spec)
 	for i, a := range spec.GetVerify().GetUnprovable() {
 		if !slices.Contains(Assumptions(), a) {
-			hint := near(a, Assumptions())
-			if hint == "" {
-				hint = "one of " + list(Assumptions())
-			}
+			hint := cmp.Or(didYouMean(a, Assumptions()), "one of "+list(Assumptions()))
 			d.complain(at("spec.verify.unprovable", i), hint, "there is no assumption %s", show(a))
 		}
 	}
 }
 
-// maxPoolSize is the rule of PoolSpec.size.
+// maxPoolSize repeats the limit of PoolSpec.size.
 const maxPoolSize = 10000
 
 // maxSize returns the largest size that the manifest allows. A manifest without a size imposes no limit of its own.
@@ -114,7 +112,7 @@ func checkRelease(d *document, os *provisionrv1.OperatingSystem) {
 	}
 }
 
-// checkLabel complains about the name of an object that cannot be one.
+// checkLabel rejects a reference that is not a valid object name.
 func checkLabel(d *document, path, name, what string) {
 	if toLabel(name) != name || name == "" {
 		hint := "lower-case letters, digits and hyphens"

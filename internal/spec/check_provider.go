@@ -17,7 +17,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ProviderKind returns the kind of a provider, as aws: the name of its field in a manifest; "" if it says none.
+// ProviderKind returns the name of the provider's type field, such as aws, or "" if none is set.
 func ProviderKind(p *provisionrv1.Provider) string {
 	m := p.GetSpec().ProtoReflect()
 	if f := m.WhichOneof(m.Descriptor().Oneofs().ByName("type")); f != nil {
@@ -39,7 +39,7 @@ func Owner(p *provisionrv1.Provider) string {
 	return ""
 }
 
-// Region returns where a provider launches machines, for people: its region, cloud or owner; "" where there is no such thing.
+// Region returns a cloud provider's region, or "".
 func Region(p *provisionrv1.Provider) string {
 	switch t := p.GetSpec().GetType().(type) {
 	case *provisionrv1.ProviderSpec_Aws:
@@ -66,7 +66,7 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 	switch t := p.GetSpec().GetType().(type) {
 	case *provisionrv1.ProviderSpec_Aws:
 		a := t.Aws
-		// Another server than Amazon's may call its regions as it likes.
+		// A custom endpoint may use any region name.
 		if a.GetEc2().GetUrl() == "" {
 			checkRegion(d, "spec.aws.region", a.GetRegion(), awsRegion, awsZone, "eu-central-1")
 		}
@@ -114,7 +114,7 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 	}
 }
 
-// checkRegion tells a zone from a region: it is the mistake that people make.
+// checkRegion checks a region's name, with a hint for the common mistake of giving a zone.
 func checkRegion(d *document, path, region string, good, zone *regexp.Regexp, example string) {
 	if region == "" || good.MatchString(region) {
 		return
@@ -132,7 +132,6 @@ func checkLine(d *document, path, text string) {
 	}
 }
 
-// checkEndpoint checks an address of an API and whom to trust there.
 func checkEndpoint(d *document, path string, e *provisionrv1.Endpoint) {
 	if e == nil {
 		return

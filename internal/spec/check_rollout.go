@@ -11,7 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxChecking bounds how long a check may take with all its attempts: a machine waits for it, and others for the machine.
+// maxChecking bounds all attempts of a check together, because a rollout waits for them.
 const maxChecking = 10 * time.Minute
 
 func checkRollout(d *document, p *provisionrv1.RolloutPolicy) {
@@ -35,7 +35,7 @@ func timezoneExists(name string) bool {
 	return err == nil && name != "Local"
 }
 
-// checkCommand refuses what only a shell would understand, where none is named.
+// checkCommand rejects shell syntax in a command that runs without a shell.
 func checkCommand(d *document, path string, command []string) {
 	switch {
 	case len(command) == 0:
@@ -55,7 +55,7 @@ func checkChecks(d *document, checks []*provisionrv1.Check) {
 	d.unique("spec.checks", len(checks), func(i int) (string, string) { return "name", checks[i].Name })
 	for i, c := range checks {
 		p := at("spec.checks", i)
-		checkQuestion(d, p, c)
+		checkProbeType(d, p, c)
 		checkCommand(d, join(p, "command"), c.Command)
 		checkExpected(d, p, c)
 		if c.Http != "" {
@@ -73,8 +73,8 @@ func checkChecks(d *document, checks []*provisionrv1.Check) {
 	}
 }
 
-// checkQuestion sees to it that a check asks one thing.
-func checkQuestion(d *document, p string, c *provisionrv1.Check) {
+// checkProbeType requires exactly one of command, tcp, http and dns.
+func checkProbeType(d *document, p string, c *provisionrv1.Check) {
 	var given []string
 	for _, q := range []struct {
 		field string
@@ -92,7 +92,7 @@ func checkQuestion(d *document, p string, c *provisionrv1.Check) {
 	}
 }
 
-// checkExpected refuses an expected text that no answer could have in it.
+// checkExpected rejects an expected text that can never match.
 func checkExpected(d *document, p string, c *provisionrv1.Check) {
 	switch {
 	case c.Expect == "":

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
@@ -55,17 +56,14 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 			case unfollowed[file] != "":
 				d.complain(at(join(p, "restartOn"), j), "name the files that the service reads", "%s %s", show(file), unfollowed[file])
 			default:
-				hint := near(file, files)
-				if hint == "" {
-					hint = "declare it in spec.files"
-				}
+				hint := cmp.Or(didYouMean(file, files), "declare it in spec.files")
 				d.complain(at(join(p, "restartOn"), j), hint, "%s is not a file of this pool", show(file))
 			}
 		}
 	}
 }
 
-// checkUnit checks the definition of a unit, and that it goes with the state.
+// checkUnit checks a unit's definition and its consistency with the desired state.
 func checkUnit(d *document, p string, s *provisionrv1.Service) {
 	if s.Masked {
 		switch {

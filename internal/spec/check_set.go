@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,10 +11,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// set is what a whole set of documents says.
+// set indexes the documents that are validated together.
 type set struct {
 	options Options
-	// objects are the documents by KIND/NAME; names have who owns a DNS name, as pool web, by ZONE/NAME.
+	// objects is keyed by KIND/NAME. names maps ZONE/NAME to its owner, such as "pool web".
 	objects map[string]*document
 	names   map[string]string
 }
@@ -39,31 +40,31 @@ func checkSet(docs []*document, options Options) {
 	}
 	for _, d := range docs {
 		if d.object != nil {
-			s.references(d)
+			s.checkReferences(d)
 		}
 		if p := d.object.GetPool().GetSpec(); p != nil {
-			s.poolOfKind(d, p)
+			s.checkPoolSupport(d, p)
 		}
 		if n := d.object.GetNetwork().GetSpec(); n != nil {
-			s.networkOfKind(d, n)
+			s.checkNetworkSupport(d, n)
 		}
 	}
-	s.ranges(docs)
+	s.checkVpnConflicts(docs)
 	for _, d := range docs {
 		if p := d.object.GetPool(); p != nil {
 			s.claimNames(d, p)
 		}
 	}
-	s.recordNames(docs)
+	s.claimRecordNames(docs)
 	for _, d := range docs {
 		if p := d.object.GetPool(); p != nil {
-			s.slotNames(d, p)
+			s.checkSlotNames(d, p)
 		}
 	}
 }
 
-// references checks that what an object names exists, as far as that is known.
-func (s *set) references(d *document) {
+// checkReferences checks that the objects that d names exist, if Options.Known is set.
+func (s *set) checkReferences(d *document) {
 	refer := func(kind, name, path string) {
 		if name == "" || s.options.Known == nil || s.objects[kind+"/"+name] != nil || s.options.Known(kind, name) {
 			return
@@ -122,12 +123,7 @@ func firewallEnds(firewall *provisionrv1.Firewall, f func(end, path string)) {
 	}
 }
 
-func zoneOf(p *provisionrv1.Pool) string {
-	if z := p.GetSpec().GetZone(); z != "" {
-		return z
-	}
-	return defaultName
-}
+func zoneOf(p *provisionrv1.Pool) string { return cmp.Or(p.GetSpec().GetZone(), defaultName) }
 
 // claimNames registers the pool's own name and its aliases.
 func (s *set) claimNames(d *document, p *provisionrv1.Pool) {
@@ -140,7 +136,7 @@ func (s *set) claimNames(d *document, p *provisionrv1.Pool) {
 	}
 }
 
-// claim registers a name of a zone, and complains where it is taken.
+// claim registers a name in a zone, or reports that it is taken.
 func (s *set) claim(d *document, zone, owner, path, name string) {
 	if name == "" {
 		return
@@ -153,8 +149,8 @@ func (s *set) claim(d *document, zone, owner, path, name string) {
 	s.names[key] = owner
 }
 
-// slotNames checks that no pool is named like a machine of another pool of its zone.
-func (s *set) slotNames(d *document, p *provisionrv1.Pool) {
+// checkSlotNames checks that no pool is named like a machine of another pool of its zone.
+func (s *set) checkSlotNames(d *document, p *provisionrv1.Pool) {
 	name := p.GetMetadata().GetName()
 	i := strings.LastIndexByte(name, '-')
 	if i < 0 {

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// usesDnf reports whether a distribution's packages are managed by dnf; those of the others are by apt.
+// usesDnf reports whether a distribution uses dnf instead of apt.
 func usesDnf(distribution string) bool { return distribution == "fedora" }
 
 func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
@@ -56,10 +57,7 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 			d.complain(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
 		}
 		if p.Repository != "" && !slices.Contains(repositories, p.Repository) {
-			hint := near(p.Repository, repositories)
-			if hint == "" {
-				hint = "declare it in spec.repositories"
-			}
+			hint := cmp.Or(didYouMean(p.Repository, repositories), "declare it in spec.repositories")
 			d.complain(join(at, "repository"), hint, "%s is not a repository of this pool", show(p.Repository))
 		}
 	}
@@ -88,8 +86,7 @@ func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// systemDirectory reports whether a path is where the operating system itself lives: nothing is mounted there, and nothing
-// replaces it.
+// systemDirectory reports whether a path belongs to the operating system, and so must not be mounted over or replaced.
 func systemDirectory(file string) bool {
 	if file == "/" || file == "/usr" || file == "/etc" {
 		return true
@@ -102,7 +99,7 @@ func systemDirectory(file string) bool {
 	return false
 }
 
-// sharedDirectory reports whether a path is a directory that many programs have something in.
+// sharedDirectory reports whether a directory holds the files of many programs.
 func sharedDirectory(file string) bool {
 	shared := []string{
 		"/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp", "/var", "/usr/include", "/usr/libexec", "/usr/share", "/usr/src", "/usr/local",

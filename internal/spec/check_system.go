@@ -14,7 +14,7 @@ import (
 var (
 	// localeShape is that of setlocale(3): a language, a territory, a character set and a modifier.
 	localeShape = regexp.MustCompile(`^(C|POSIX|[a-z]{2,3}(_[A-Z]{2})?)(\.[A-Za-z0-9-]+)?(@[a-z]+)?$`)
-	// zoneOffset is what people write for a time zone that has no name.
+	// zoneOffset matches an offset such as UTC+1, written in place of a zone name.
 	zoneOffset = regexp.MustCompile(`^(UTC|GMT)?[+-][0-9]`)
 	zonePart   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_+-]*$`)
 )
@@ -59,7 +59,7 @@ func checkSystem(d *document, spec *provisionrv1.PoolSpec) {
 	checkFilesystems(d, spec)
 }
 
-// sysctlPath is a parameter's path below /proc/sys: whichever separator comes first is the one (sysctl(8)).
+// sysctlPath returns a parameter's path below /proc/sys. The first dot or slash determines the separator (sysctl(8)).
 func sysctlPath(name string) string {
 	if i := strings.IndexAny(name, "./"); i >= 0 && name[i] == '.' {
 		return strings.NewReplacer(".", "/", "/", ".").Replace(name)
@@ -114,7 +114,7 @@ func checkFilesystems(d *document, spec *provisionrv1.PoolSpec) {
 		if systemDirectory(f.Path) {
 			d.complain(join(p, "path"), "for example /data or /var/lib/postgresql", "%s belongs to the operating system", f.Path)
 		}
-		for _, dir := range oursBelow() {
+		for _, dir := range reservedDirectories() {
 			if f.Path == dir || strings.HasPrefix(f.Path, dir+"/") || f.Path != "/" && strings.HasPrefix(dir, f.Path+"/") {
 				d.complain(join(p, "path"), "", "%s contains files that Provisionr needs before disks are mounted", f.Path)
 			}

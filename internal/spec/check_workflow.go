@@ -85,7 +85,7 @@ func (f *flow) text(path, text string) {
 	})
 	var fault *tmpl.Error
 	if errors.As(err, &fault) {
-		f.complain(path, "as {{ .Params.pool }} or {{ output \"step\" }}", "%s", fault.Message)
+		f.complain(path, "for example {{ .Params.pool }} or {{ output \"step\" }}", "%s", fault.Message)
 	}
 }
 
@@ -122,7 +122,7 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 	for field, address := range map[string]string{"call.url": s.GetCall().GetUrl(), "rundeck.url": s.GetRundeck().GetUrl()} {
 		if address != "" && !strings.Contains(address, "{{") {
 			if u, err := url.Parse(address); err != nil || u.Hostname() == "" || hasControl(address) {
-				f.complain(join(path, field), "as https://example.org/hook", "%s is not an http or https address", show(address))
+				f.complain(join(path, field), "for example https://example.org/hook", "%s is not an http or https URL", show(address))
 			}
 		}
 	}
@@ -144,7 +144,7 @@ func (f *flow) machines(path string, m *provisionrv1.MachineWork) {
 	f.texts(join(path, "names"), m.GetNames())
 	checkCommand(f.document, join(path, "last"), m.GetLast())
 	if m.GetApprove() != nil && len(m.GetWaves()) == 0 {
-		f.complain(join(path, "approve"), `give waves too, as waves: ["1", "25%"]`, "is asked after the first wave, and there are none")
+		f.complain(join(path, "approve"), `set waves too, for example waves: ["1", "25%"]`, "requires waves: approval is requested after the first one")
 	}
 	if f.leaving && len(m.GetWaves()) > 0 {
 		f.complain(join(path, "waves"), "remove waves", "cannot be used with the trigger MachineDraining: the run could wait for a turn until the machine has left")
@@ -182,10 +182,10 @@ func (f *flow) wait(path string, w *provisionrv1.Wait, onMachine bool) {
 	f.one(path, "it", map[string]bool{"ready": w.GetReady() != nil, "check": w.GetCheck() != nil, "for": w.GetFor() != nil})
 	f.text(join(path, "pool"), w.GetPool())
 	if !onMachine && w.GetFor() == nil && w.GetPool() == "" {
-		f.complain(join(path, "pool"), `as pool: web`, "is required outside of machines")
+		f.complain(join(path, "pool"), "for example pool: web", "is required outside of machines")
 	}
 	if w.GetCheck() != nil {
-		checkQuestion(f.document, join(path, "check"), w.GetCheck())
+		checkProbeType(f.document, join(path, "check"), w.GetCheck())
 		f.command(join(path, "check.command"), w.GetCheck().GetCommand())
 		checkExpected(f.document, join(path, "check"), w.GetCheck())
 	}
@@ -211,7 +211,7 @@ var triggerEvents = []string{
 func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
 	f.one(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
 	if event := t.GetEvent(); event != "" && !slices.Contains(triggerEvents, event) {
-		f.complain(join(path, "event"), cmp.Or(near(event, triggerEvents), "docs/workflows.md lists them"), "%s is not an event that can start a run", show(event))
+		f.complain(join(path, "event"), cmp.Or(didYouMean(event, triggerEvents), "docs/workflows.md lists them"), "%s is not an event that can start a run", show(event))
 	}
 	if t.GetSchedule() != "" {
 		if _, err := schedule.Parse(t.GetSchedule(), t.GetTimezone()); err != nil {

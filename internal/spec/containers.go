@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ func FitContainers(objects []*provisionrv1.Object, known func(name string) *prov
 		if !spec.GetSkipInContainers() {
 			continue
 		}
-		name := or(spec.GetProvider(), LocalName)
+		name := cmp.Or(spec.GetProvider(), LocalName)
 		provider := known(name)
 		if j := slices.IndexFunc(objects, func(o *provisionrv1.Object) bool { return o.GetProvider() != nil && Name(o) == name }); j >= 0 {
 			provider = objects[j].GetProvider()

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"fmt"
 
 	"go.yaml.in/yaml/v3"
@@ -8,7 +9,7 @@ import (
 )
 
 const (
-	// maxNodes and maxDepth bound what aliases may blow a document up to.
+	// maxNodes and maxDepth bound a document after alias expansion.
 	maxNodes = 200_000
 	maxDepth = 64
 
@@ -51,7 +52,7 @@ func decode(d *document, root *yaml.Node) {
 	}
 }
 
-// identify reads apiVersion and kind, which decide about everything else.
+// identify reads apiVersion and kind, and creates an empty object of that kind.
 func (d *decoder) identify(root *yaml.Node) bool {
 	var kindNode, versionNode *yaml.Node
 	for i := 0; i+1 < len(root.Content); i += 2 {
@@ -83,14 +84,11 @@ func (d *decoder) identify(root *yaml.Node) bool {
 }
 
 func (d *decoder) unknownKind(name string) {
-	if instead, ok := notWritten(name); ok {
+	if instead, ok := generatedKind(name); ok {
 		d.complain("kind", instead, "%s cannot be declared in a manifest", show(name))
 		return
 	}
-	hint := "one of " + list(Kinds())
-	if near := nearest(name, Kinds()); near != "" {
-		hint = "did you mean " + near + "?"
-	}
+	hint := cmp.Or(didYouMean(name, Kinds()), "one of "+list(Kinds()))
 	d.complain("kind", hint, "unknown kind %s", show(name))
 }
 
@@ -116,7 +114,7 @@ func (d *decoder) resolveAlias(node *yaml.Node, path string) *yaml.Node {
 
 // message fills m from a mapping.
 func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, depth int) {
-	if node = d.resolveAlias(node, path); node == nil || !d.shallow(depth, path) {
+	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) {
 		return
 	}
 	if node.Kind != yaml.MappingNode {
@@ -192,14 +190,14 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 	hint := "valid fields: " + list(names)
 	if near := nearest(key.Value, names); near != "" {
 		hint = fmt.Sprintf("did you mean %s?", near)
-		d.failed[join(path, near)] = true // that it is missing is this very mistake
+		d.failed[join(path, near)] = true // Do not also report it as missing.
 	}
 	d.complainAt(where(key), join(path, key.Value), hint, "there is no such field")
 }
 
 // field sets one field of m.
 func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
-	if node = d.resolveAlias(node, path); node == nil || !d.shallow(depth, path) {
+	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) {
 		return
 	}
 	composite := f.IsList() || f.IsMap() || f.Message() != nil
@@ -233,7 +231,7 @@ func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.F
 		}
 		v, ok := d.value(item, element, f, p, depth+1)
 		if !ok {
-			v = items.NewElement() // keeps the positions of the items after it right
+			v = items.NewElement() // Preserves the indexes of later items.
 		}
 		items.Append(v)
 	}
@@ -273,7 +271,7 @@ func (d *decoder) value(node *yaml.Node, empty func(protoreflect.FieldDescriptor
 	return v, !d.failed[path]
 }
 
-func (d *decoder) shallow(depth int, path string) bool {
+func (d *decoder) withinDepth(depth int, path string) bool {
 	if depth <= maxDepth {
 		return true
 	}

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"net/netip"
 	"strings"
 	"time"
@@ -33,46 +34,46 @@ func Default(o *provisionrv1.Object) {
 	switch o := o.GetKind().(type) {
 	case *provisionrv1.Object_Pool:
 		p := o.Pool
-		p.ApiVersion, p.Kind = or(p.ApiVersion, APIVersion), or(p.Kind, "Pool")
+		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "Pool")
 		if p.Spec != nil {
 			defaultPool(p.Spec)
 		}
 	case *provisionrv1.Object_Zone:
 		z := o.Zone
-		z.ApiVersion, z.Kind = or(z.ApiVersion, APIVersion), or(z.Kind, "Zone")
+		z.ApiVersion, z.Kind = cmp.Or(z.ApiVersion, APIVersion), cmp.Or(z.Kind, "Zone")
 		if z.Spec != nil {
-			z.Spec.Ttl = or(z.Spec.Ttl, 30)
+			z.Spec.Ttl = cmp.Or(z.Spec.Ttl, 30)
 			for _, r := range z.Spec.Records {
 				r.Name = RelativeName(z.Spec.Domain, r.Name)
 			}
 			for _, k := range z.Spec.GetTransfer().GetKeys() {
-				k.Algorithm = or(k.Algorithm, "hmac-sha256")
+				k.Algorithm = cmp.Or(k.Algorithm, "hmac-sha256")
 			}
 		}
 	case *provisionrv1.Object_Network:
 		n := o.Network
-		n.ApiVersion, n.Kind = or(n.ApiVersion, APIVersion), or(n.Kind, "Network")
+		n.ApiVersion, n.Kind = cmp.Or(n.ApiVersion, APIVersion), cmp.Or(n.Kind, "Network")
 		if prefix, err := netip.ParsePrefix(n.GetSpec().GetCidr()); err == nil && n.Spec.Gateway == "" {
 			n.Spec.Gateway = prefix.Masked().Addr().Next().String()
 		}
 	case *provisionrv1.Object_Provider:
 		p := o.Provider
-		p.ApiVersion, p.Kind = or(p.ApiVersion, APIVersion), or(p.Kind, "Provider")
+		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "Provider")
 	case *provisionrv1.Object_User:
 		u := o.User
-		u.ApiVersion, u.Kind = or(u.ApiVersion, APIVersion), or(u.Kind, "User")
+		u.ApiVersion, u.Kind = cmp.Or(u.ApiVersion, APIVersion), cmp.Or(u.Kind, "User")
 	case *provisionrv1.Object_Vpn:
 		v := o.Vpn
-		v.ApiVersion, v.Kind = or(v.ApiVersion, APIVersion), or(v.Kind, "Vpn")
+		v.ApiVersion, v.Kind = cmp.Or(v.ApiVersion, APIVersion), cmp.Or(v.Kind, "Vpn")
 		if v.Spec != nil {
-			v.Spec.Port, v.Spec.MeshLimit, v.Spec.Mtu = or(v.Spec.Port, port.WireGuard), or(v.Spec.MeshLimit, 64), or(v.Spec.Mtu, 1420)
+			v.Spec.Port, v.Spec.MeshLimit, v.Spec.Mtu = cmp.Or(v.Spec.Port, port.WireGuard), cmp.Or(v.Spec.MeshLimit, 64), cmp.Or(v.Spec.Mtu, 1420)
 		}
 	case *provisionrv1.Object_VpnPeer:
 		p := o.VpnPeer
-		p.ApiVersion, p.Kind = or(p.ApiVersion, APIVersion), or(p.Kind, "VpnPeer")
+		p.ApiVersion, p.Kind = cmp.Or(p.ApiVersion, APIVersion), cmp.Or(p.Kind, "VpnPeer")
 	case *provisionrv1.Object_Workflow:
 		w := o.Workflow
-		w.ApiVersion, w.Kind = or(w.ApiVersion, APIVersion), or(w.Kind, "Workflow")
+		w.ApiVersion, w.Kind = cmp.Or(w.ApiVersion, APIVersion), cmp.Or(w.Kind, "Workflow")
 	}
 }
 
@@ -85,7 +86,7 @@ func RelativeName(domain, name string) string {
 	return strings.TrimSuffix(name, "."+domain)
 }
 
-// releases are the names that people call releases by, as /etc/os-release numbers them.
+// releases maps code names to the release numbers in /etc/os-release.
 var releases = map[string]map[string]string{
 	"debian": {"bullseye": "11", "bookworm": "12", "trixie": "13", "forky": "14"},
 	"ubuntu": {"focal": "20.04", "jammy": "22.04", "noble": "24.04", "resolute": "26.04"},
@@ -95,36 +96,36 @@ func defaultPool(s *provisionrv1.PoolSpec) {
 	if number := releases[s.GetOs().GetDistribution()][strings.ToLower(s.GetOs().GetRelease())]; number != "" {
 		s.Os.Release = number
 	}
-	s.Provider, s.Zone = or(s.Provider, LocalName), or(s.Zone, defaultName)
+	s.Provider, s.Zone = cmp.Or(s.Provider, LocalName), cmp.Or(s.Zone, defaultName)
 	if s.Provider == LocalName {
-		s.Network = or(s.Network, LocalName)
+		s.Network = cmp.Or(s.Network, LocalName)
 	}
 	for _, f := range s.Files {
-		// Nobody else may read a secret. All else that is not given stays as a machine has it.
+		// Only files with secrets get a default mode. Others keep the mode that they have on the machine.
 		if f.Secret != "" || len(tmpl.Secrets(f.GetTemplate())) > 0 {
-			f.Mode = or(f.Mode, secretMode)
+			f.Mode = cmp.Or(f.Mode, secretMode)
 		}
 	}
 	for _, v := range s.Downloads {
-		v.Mode, v.Owner, v.Group = or(v.Mode, programMode), or(v.Owner, root), or(v.Group, root)
+		v.Mode, v.Owner, v.Group = cmp.Or(v.Mode, programMode), cmp.Or(v.Owner, root), cmp.Or(v.Group, root)
 	}
-	s.Ntp = orNew(s.Ntp)
+	s.Ntp = cmp.Or(s.Ntp, &provisionrv1.Ntp{})
 	s.Ntp.MaxOffset = orDuration(s.Ntp.MaxOffset, 100*time.Millisecond)
-	s.Firewall = orNew(s.Firewall)
+	s.Firewall = cmp.Or(s.Firewall, &provisionrv1.Firewall{})
 	if len(s.Firewall.SshFrom) == 0 {
 		s.Firewall.SshFrom = []string{"any"}
 	}
 	for _, r := range s.Firewall.Rules {
-		r.Protocol = or(r.Protocol, "tcp")
+		r.Protocol = cmp.Or(r.Protocol, "tcp")
 	}
 	for _, r := range s.Firewall.Egress {
-		r.Protocol = or(r.Protocol, "tcp")
+		r.Protocol = cmp.Or(r.Protocol, "tcp")
 	}
 	for _, e := range s.Endpoints {
-		e.Protocol = or(e.Protocol, "tcp")
+		e.Protocol = cmp.Or(e.Protocol, "tcp")
 	}
 	for _, v := range s.Services {
-		v.State = or(v.State, "running")
+		v.State = cmp.Or(v.State, "running")
 		if v.Enabled == nil {
 			v.Enabled = proto.Bool(v.State == "running")
 		}
@@ -132,38 +133,38 @@ func defaultPool(s *provisionrv1.PoolSpec) {
 	defaultSystem(s)
 	defaultRollout(s)
 	defaultFleet(s)
-	s.Safety = orNew(s.Safety)
+	s.Safety = cmp.Or(s.Safety, &provisionrv1.Safety{})
 	s.Safety.SilentAfter = orDuration(s.Safety.SilentAfter, 120*time.Second)
 	s.Safety.BootDeadline = orDuration(s.Safety.BootDeadline, 600*time.Second)
 	s.Safety.ConvergeDeadline = orDuration(s.Safety.ConvergeDeadline, 1800*time.Second)
 }
 
-// defaultSystem fills what is given of the operating system. What is not given stays as the image has it.
+// defaultSystem completes the system settings that are present. Omitted ones keep the image's values.
 func defaultSystem(s *provisionrv1.PoolSpec) {
 	if s.GetSwap().GetSizeMib() > 0 {
-		s.Swap.Path = or(s.Swap.Path, "/swapfile")
+		s.Swap.Path = cmp.Or(s.Swap.Path, "/swapfile")
 	}
 	for _, f := range s.Filesystems {
-		f.Type = or(f.Type, "ext4")
+		f.Type = cmp.Or(f.Type, "ext4")
 		if len(f.Options) == 0 {
 			f.Options = []string{"defaults", "nofail"}
 		}
 	}
 }
 
-// defaultRollout fills what is given of rollouts and checks: servers of the last release take neither.
+// defaultRollout completes the rollout policy and checks only if present, because older feature levels reject both.
 func defaultRollout(s *provisionrv1.PoolSpec) {
 	if r := s.Rollout; r != nil {
-		r.Deadline, r.OnFailure = orDuration(r.Deadline, 10*time.Minute), or(r.OnFailure, "halt")
+		r.Deadline, r.OnFailure = orDuration(r.Deadline, 10*time.Minute), cmp.Or(r.OnFailure, "halt")
 		if len(r.BeforeLeaving) > 0 {
 			r.LeaveWithin = orDuration(r.LeaveWithin, 5*time.Minute)
 		}
 		for _, w := range r.Windows {
-			w.Timezone = or(w.Timezone, "UTC")
+			w.Timezone = cmp.Or(w.Timezone, "UTC")
 		}
 	}
 	for _, c := range s.Checks {
-		c.On, c.Timeout = or(c.On, "all"), orDuration(c.Timeout, checkTimeout)
+		c.On, c.Timeout = cmp.Or(c.On, "all"), orDuration(c.Timeout, checkTimeout)
 	}
 }
 
@@ -175,25 +176,10 @@ func defaultFleet(s *provisionrv1.PoolSpec) {
 		c.Every, c.ShrinkAfter = orDuration(c.Every, 15*time.Second), orDuration(c.ShrinkAfter, 5*time.Minute)
 		for _, entry := range c.Schedule {
 			if w := entry.GetDuring(); w != nil {
-				w.Timezone = or(w.Timezone, "UTC")
+				w.Timezone = cmp.Or(w.Timezone, "UTC")
 			}
 		}
 	}
-}
-
-func or[T comparable](v, byDefault T) T {
-	var zero T
-	if v == zero {
-		return byDefault
-	}
-	return v
-}
-
-func orNew[T any](p *T) *T {
-	if p == nil {
-		return new(T)
-	}
-	return p
 }
 
 func orDuration(d *durationpb.Duration, byDefault time.Duration) *durationpb.Duration {

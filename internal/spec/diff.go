@@ -11,9 +11,8 @@ import (
 // maxShown bounds the text of one side of a change.
 const maxShown = 200
 
-// Diff lists the fields that users can write and in which two objects of one kind differ, in the order of the proto
-// file. A side that is nil counts as empty. Items of lists that have a name or a path are matched by it, others by their
-// place; apiVersion, kind and the name itself are left out. Both objects should have had Default.
+// Diff lists the writable fields that differ between two defaulted objects of one kind, in proto order. A nil object counts as empty. List
+// items are matched by name or path if they have one, otherwise by index. apiVersion, kind and the object's name are ignored.
 func Diff(before, after *provisionrv1.Object) []*provisionrv1.FieldChange {
 	var changes []*provisionrv1.FieldChange
 	diffNodes(tree(before), tree(after), "", &changes)
@@ -31,7 +30,7 @@ func tree(o *provisionrv1.Object) *yaml.Node {
 		switch key := n.Content[i]; key.Value {
 		case "apiVersion", "kind":
 		case "metadata":
-			if rest := without(n.Content[i+1], "name"); len(rest.Content) > 0 {
+			if rest := omitting(n.Content[i+1], "name"); len(rest.Content) > 0 {
 				kept.Content = append(kept.Content, key, rest)
 			}
 		default:
@@ -39,16 +38,6 @@ func tree(o *provisionrv1.Object) *yaml.Node {
 		}
 	}
 	return kept
-}
-
-func without(n *yaml.Node, name string) *yaml.Node {
-	out := mapping()
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value != name {
-			out.Content = append(out.Content, n.Content[i], n.Content[i+1])
-		}
-	}
-	return out
 }
 
 // entry is a child of a mapping or list with the step that leads to it.
@@ -131,7 +120,7 @@ func inline(n *yaml.Node) string {
 	return n.Value
 }
 
-// shorten keeps, of a long text, the part around its first difference from the other.
+// shorten cuts a long text to the part around its first difference from other.
 func shorten(s, other string) string {
 	if len(s) <= maxShown {
 		return s

@@ -7,25 +7,25 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// position is a place in a file, from 1.
+// position counts lines and columns from 1.
 type position struct{ line, column int }
 
-// place is where a field is: at its key, and at its value.
+// place holds the positions of a field's key and value.
 type place struct {
 	key, value position
 	// firstLine is the line on which the text of a scalar begins: below the key for a block scalar.
 	firstLine int
 }
 
-// document is one object of a manifest with what is known of its text.
+// document is one object of a manifest, with its source positions and problems.
 type document struct {
 	object *provisionrv1.Object
 	file   string
-	// places are by path; nil where the object did not come from text.
+	// places is keyed by path. It is nil if the object was not parsed from text.
 	places map[string]place
-	// failed are paths that have a problem: they and what is below them are not checked further.
+	// failed holds the paths with a problem. They and their children are not checked further.
 	failed map[string]bool
-	// misspelt are messages with an unknown field: that they lack something else is most likely the same mistake.
+	// misspelt holds the messages with an unknown field. A missing field there is probably the same mistake.
 	misspelt map[string]bool
 	problems Problems
 }
@@ -34,7 +34,7 @@ func newDocument(file string) *document {
 	return &document{file: file, places: map[string]place{}, failed: map[string]bool{}, misspelt: map[string]bool{}}
 }
 
-// complain notes a problem at the value of the path, or at the key of the nearest parent that the text has.
+// complain records a problem at the path's value or, if the path is not in the text, at the key of its nearest parent.
 func (d *document) complain(path, hint, format string, args ...any) {
 	if d.hasProblem(path) {
 		return
@@ -43,7 +43,7 @@ func (d *document) complain(path, hint, format string, args ...any) {
 	d.complainAt(d.find(path), path, hint, format, args...)
 }
 
-// notEmpty refuses a list that is given without items where none at all allows everything: it would do the opposite of what it says.
+// notEmpty rejects an explicit empty list in a field that allows everything when empty, the opposite of what the user meant.
 func (d *document) notEmpty(path string, items int, hint string) {
 	if _, given := d.places[path]; given && items == 0 {
 		d.complain(path, hint, "is an empty list")

@@ -1,13 +1,14 @@
 package spec
 
 import (
+	"cmp"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
 )
 
 // notInherited are the fields of a pool's spec that spec.extends leaves out.
-var notInherited = []string{"size", "minSize", "scaling", "scaling", "aliases", "records", "endpoints", "roles"}
+var notInherited = []string{"size", "minSize", "scaling", "aliases", "records", "endpoints", "roles"}
 
 // ancestors are the specs of a file's pools so far, by name. Inheritance works on YAML nodes, so that false and 0 can override, and a
 // problem points to the line that caused it.
@@ -66,7 +67,7 @@ func (left *inheritance) merge(base, own *yaml.Node, depth int) *yaml.Node {
 }
 
 func entryName(entry *yaml.Node) string {
-	return or(child(entry, "name").Value, child(entry, "path").Value)
+	return cmp.Or(child(entry, "name").Value, child(entry, "path").Value)
 }
 
 // child returns the value of a key in a mapping, or an empty node.

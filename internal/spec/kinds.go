@@ -54,8 +54,8 @@ func kinds() []kind {
 	}
 }
 
-// notWritten are kinds that Provisionr makes, with what to do instead of writing one.
-func notWritten(name string) (instead string, ok bool) {
+// generatedKind reports whether only the servers create a kind, and what users should do instead.
+func generatedKind(name string) (instead string, ok bool) {
 	instead, ok = map[string]string{
 		"Machine":      "machines are created by their pool: change the Pool's spec.size",
 		"Slot":         "slots are created by their pool: change the Pool's spec.size",
@@ -80,7 +80,7 @@ func Message(o *provisionrv1.Object) proto.Message {
 	return m.Get(field).Message().Interface()
 }
 
-// KindOf returns the kind of the object's message, as Pool; "" if there is none.
+// KindOf returns the object's kind, such as Pool, or "".
 func KindOf(o *provisionrv1.Object) string {
 	m := Message(o)
 	if m == nil {

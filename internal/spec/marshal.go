@@ -20,28 +20,17 @@ import (
 
 // Marshal writes messages as YAML documents, their fields in the order of the proto file. An Object is written as
 // what it holds. Enums, durations and times are written as in manifests.
-func Marshal(messages ...proto.Message) ([]byte, error) {
-	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	for _, m := range messages {
-		if err := encoder.Encode(node(unwrap(m).ProtoReflect(), false)); err != nil {
-			return nil, err
-		}
-	}
-	if err := encoder.Close(); err != nil {
-		return nil, err
-	}
-	return out.Bytes(), nil
-}
+func Marshal(messages ...proto.Message) ([]byte, error) { return encodeYAML(messages, false) }
 
 // Manifest writes objects as Marshal does, without the fields that users cannot write: the result can be applied.
-func Manifest(objects ...*provisionrv1.Object) ([]byte, error) {
+func Manifest(objects ...*provisionrv1.Object) ([]byte, error) { return encodeYAML(objects, true) }
+
+func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
 	for _, o := range objects {
-		if err := encoder.Encode(node(unwrap(o).ProtoReflect(), true)); err != nil {
+		if err := encoder.Encode(node(unwrap(o).ProtoReflect(), writableOnly)); err != nil {
 			return nil, err
 		}
 	}
@@ -77,32 +66,32 @@ func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode, Tag: "!!ma
 
 func word(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: strTag, Value: s} }
 
-// saysNone reports whether a field is written although it is 0: a pool's size, which a manifest without it would keep.
-func saysNone(m protoreflect.Message, f protoreflect.FieldDescriptor) bool {
+// explicitZero reports whether a field is written even if it is 0. An omitted pool size would mean "keep the current size".
+func explicitZero(m protoreflect.Message, f protoreflect.FieldDescriptor) bool {
 	s, ok := m.Interface().(*provisionrv1.PoolSpec)
 	return ok && f.Name() == "size" && !s.GetKeepSize()
 }
 
-// node turns a message into a tree; written leaves out what users cannot write.
-func node(m protoreflect.Message, written bool) *yaml.Node {
+// node converts a message to YAML. If writableOnly is set, output-only fields are omitted.
+func node(m protoreflect.Message, writableOnly bool) *yaml.Node {
 	out := mapping()
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if !m.Has(f) && !saysNone(m, f) || written && OutputOnly(f) {
+		if !m.Has(f) && !explicitZero(m, f) || writableOnly && OutputOnly(f) {
 			continue
 		}
-		out.Content = append(out.Content, word(f.JSONName()), fieldNode(m.Get(f), f, written))
+		out.Content = append(out.Content, word(f.JSONName()), fieldNode(m.Get(f), f, writableOnly))
 	}
 	return out
 }
 
-func fieldNode(v protoreflect.Value, f protoreflect.FieldDescriptor, written bool) *yaml.Node {
+func fieldNode(v protoreflect.Value, f protoreflect.FieldDescriptor, writableOnly bool) *yaml.Node {
 	switch {
 	case f.IsList():
 		out := &yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq"}
 		for i := range v.List().Len() {
-			out.Content = append(out.Content, valueNode(v.List().Get(i), f, written))
+			out.Content = append(out.Content, valueNode(v.List().Get(i), f, writableOnly))
 		}
 		return out
 	case f.IsMap():
@@ -114,14 +103,14 @@ func fieldNode(v protoreflect.Value, f protoreflect.FieldDescriptor, written boo
 		slices.Sort(keys)
 		for _, k := range keys {
 			value := v.Map().Get(protoreflect.ValueOfString(k).MapKey())
-			out.Content = append(out.Content, word(k), valueNode(value, f.MapValue(), written))
+			out.Content = append(out.Content, word(k), valueNode(value, f.MapValue(), writableOnly))
 		}
 		return out
 	}
-	return valueNode(v, f, written)
+	return valueNode(v, f, writableOnly)
 }
 
-func valueNode(v protoreflect.Value, f protoreflect.FieldDescriptor, written bool) *yaml.Node {
+func valueNode(v protoreflect.Value, f protoreflect.FieldDescriptor, writableOnly bool) *yaml.Node {
 	switch f.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		switch t := v.Message().Interface().(type) {
@@ -130,7 +119,7 @@ func valueNode(v protoreflect.Value, f protoreflect.FieldDescriptor, written boo
 		case *timestamppb.Timestamp:
 			return word(t.AsTime().UTC().Format(time.RFC3339Nano))
 		}
-		return node(v.Message(), written)
+		return node(v.Message(), writableOnly)
 	case protoreflect.StringKind:
 		n := word(v.String())
 		if strings.Contains(n.Value, "\n") {

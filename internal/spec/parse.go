@@ -27,11 +27,11 @@ type Source struct {
 	Data []byte
 }
 
-// Options tell checks what lies outside of the set.
+// Options give validation access to existing objects.
 type Options struct {
-	// Known reports whether an object of a kind, as Pool, exists already. Nil leaves references out of the set unchecked.
+	// Known reports whether an object of a kind, such as Pool, exists. If nil, references outside the set are not checked.
 	Known func(kind, name string) bool
-	// Provider returns a provider that exists already, or nil. Nil leaves what depends on its kind unchecked.
+	// Provider looks up an existing provider. If nil, rules that depend on the provider's kind are skipped.
 	Provider func(name string) *provisionrv1.Provider
 }
 
@@ -78,12 +78,12 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 	return objects, nil
 }
 
-// documents decodes every YAML document of a file. Problems that belong to a document are in it.
+// documents decodes a file. It returns the problems of the file as a whole; each document holds its own.
 func documents(s Source) ([]*document, Problems) {
 	if len(s.Data) > maxBytes {
 		return nil, Problems{{File: s.Name, Message: "the file is larger than 8 MiB"}}
 	}
-	data, problem := asSaved(s)
+	data, problem := normalizeEncoding(s)
 	if problem != nil {
 		return nil, Problems{*problem}
 	}

@@ -9,17 +9,17 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// maxProblems bounds the problems that one error tells.
+// maxProblems bounds the problems listed in one error.
 const maxProblems = 50
 
 // Problem is one fault of a manifest.
 type Problem struct {
-	// File, Line and Column say where it is; Line is 0 where there is no text, as on the server.
+	// File, Line and Column locate the problem. Line is 0 without source text, as on the server.
 	File         string
 	Line, Column int
-	// Object is KIND/NAME, used where there is no text.
+	// Object is KIND/NAME, shown if there is no source text.
 	Object string
-	// Path is the field's path in the manifest, as spec.files[0].path; empty for the whole document.
+	// Path names the field, such as spec.files[0].path. It is empty for the whole document.
 	Path string
 	// Message is lower case; Hint says what to write instead and may be empty.
 	Message, Hint string
@@ -45,10 +45,10 @@ func (p Problem) String() string {
 	return text
 }
 
-// Problems are all that is wrong with a set of manifests, in order of position.
+// Problems lists the problems of a set of manifests, sorted by position.
 type Problems []Problem
 
-// Error has a problem on every line.
+// Error returns one problem per line.
 func (ps Problems) Error() string {
 	lines := make([]string, 0, len(ps))
 	for i, p := range ps {

@@ -73,7 +73,7 @@ const (
 	namePattern  = "^[a-z_][a-z0-9_.-]{0,31}$"
 )
 
-// explain words a violation for a person. The field's own words come first, then those of the rule.
+// explain describes a violation to the user, preferring a message specific to the field over the rule's general one.
 func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (message, hint string) {
 	rule := v.Proto.GetRuleId()
 	if field == nil {
@@ -91,7 +91,7 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 	if value == "" && (rule == "string.in" || rule == "string.min_len") && !field.IsList() {
 		return "is missing", requiredHint(field)
 	}
-	if field != nil && strings.HasSuffix(rule, ".pattern") {
+	if strings.HasSuffix(rule, ".pattern") {
 		if message, hint, ok := patternWords(field, value, v.RuleValue.String(), v.Proto.GetForKey()); ok {
 			return message, hint
 		}
@@ -102,7 +102,7 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 	case "string.const":
 		return fmt.Sprintf("must be %s, not %s", limit.String(), show(value)), ""
 	case "string.in":
-		return fmt.Sprintf("must be %s, not %s", oneOf(choices(limit)), show(value)), near(value, choices(limit))
+		return fmt.Sprintf("must be %s, not %s", oneOf(choices(limit)), show(value)), didYouMean(value, choices(limit))
 	case "string.max_len", "string.max_bytes":
 		return fmt.Sprintf("is %d bytes long, but at most %s are allowed", len(value), limit), ""
 	case "string.min_len":
@@ -134,7 +134,7 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 	return strings.TrimPrefix(v.Proto.GetMessage(), "value "), ""
 }
 
-// durationWords tells the bounds of a duration field.
+// durationWords describes the bounds of a duration field.
 func durationWords(d time.Duration, field protoreflect.FieldDescriptor) string {
 	var bounds []string
 	if rules, err := protovalidate.ResolveFieldRules(field); err == nil {
@@ -152,7 +152,7 @@ func durationWords(d time.Duration, field protoreflect.FieldDescriptor) string {
 	return fmt.Sprintf("is %s, but must be %s", FormatDuration(d), strings.Join(bounds, " and "))
 }
 
-// choices are the values of an `in` rule but the empty one, which stands for the default.
+// choices returns the values of an `in` rule, except the empty one that selects the default.
 func choices(v protoreflect.Value) []string {
 	var out []string
 	for i := range v.List().Len() {
@@ -163,7 +163,7 @@ func choices(v protoreflect.Value) []string {
 	return out
 }
 
-func near(value string, names []string) string {
+func didYouMean(value string, names []string) string {
 	if n := nearest(value, names); n != "" {
 		return "did you mean " + n + "?"
 	}

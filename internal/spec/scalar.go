@@ -34,7 +34,6 @@ func describe(n *yaml.Node) string {
 	return "a value with the tag " + n.ShortTag()
 }
 
-// scalar decodes a value that is no message.
 func (d *decoder) scalar(n *yaml.Node, f protoreflect.FieldDescriptor, path string) (protoreflect.Value, bool) {
 	if n.Kind != yaml.ScalarNode {
 		d.complain(path, "", "must be %s, not %s", typeName(f), describe(n))
@@ -44,7 +43,7 @@ func (d *decoder) scalar(n *yaml.Node, f protoreflect.FieldDescriptor, path stri
 	case protoreflect.StringKind:
 		return d.text(n, path)
 	case protoreflect.BoolKind:
-		return d.truth(n, path)
+		return d.boolean(n, path)
 	case protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.Int32Kind, protoreflect.Int64Kind:
 		return d.integer(n, f, path)
 	case protoreflect.DoubleKind:
@@ -59,7 +58,7 @@ func (d *decoder) scalar(n *yaml.Node, f protoreflect.FieldDescriptor, path stri
 func typeName(f protoreflect.FieldDescriptor) string {
 	switch f.Kind() {
 	case protoreflect.StringKind:
-		return "a text"
+		return "a string"
 	case protoreflect.BoolKind:
 		return "true or false"
 	case protoreflect.DoubleKind:
@@ -70,7 +69,7 @@ func typeName(f protoreflect.FieldDescriptor) string {
 	return "a whole number"
 }
 
-// text takes what is written, also where YAML reads a number, a truth value or a date: a release 12 or a mode 0644 needs no quotes.
+// text returns a scalar as written, even if YAML reads a number, boolean or date, so that 12 or 0644 needs no quotes.
 func (d *decoder) text(n *yaml.Node, path string) (protoreflect.Value, bool) {
 	switch n.ShortTag() {
 	case strTag, intTag, floatTag, boolTag, timestampTag:
@@ -87,7 +86,7 @@ func (d *decoder) text(n *yaml.Node, path string) (protoreflect.Value, bool) {
 	return protoreflect.Value{}, false
 }
 
-func (d *decoder) truth(n *yaml.Node, path string) (protoreflect.Value, bool) {
+func (d *decoder) boolean(n *yaml.Node, path string) (protoreflect.Value, bool) {
 	if n.ShortTag() == boolTag {
 		return protoreflect.ValueOfBool(strings.EqualFold(n.Value, "true")), true
 	}
@@ -178,22 +177,18 @@ func (d *decoder) enum(n *yaml.Node, f protoreflect.FieldDescriptor, path string
 		}
 	}
 	names := EnumNames(f.Enum())
-	hint := ""
-	if near := nearest(n.Value, names); near != "" {
-		hint = "did you mean " + near + "?"
-	}
-	d.complain(path, hint, "must be %s, not %s", oneOf(names), describe(n))
+	d.complain(path, didYouMean(n.Value, names), "must be %s, not %s", oneOf(names), describe(n))
 	return protoreflect.Value{}, false
 }
 
-// EnumName is how an enum value is written in a manifest: without the enum's own name, in small letters.
+// EnumName returns an enum value as manifests write it: in lower case, without the enum's prefix.
 func EnumName(v protoreflect.EnumValueDescriptor) string {
 	values := v.Parent().(protoreflect.EnumDescriptor).Values()
 	prefix := strings.TrimSuffix(string(values.ByNumber(0).Name()), "UNSPECIFIED")
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(string(v.Name()), prefix), "_", "-"))
 }
 
-// EnumNames are the names of all values of an enum but the unspecified one.
+// EnumNames returns the names of an enum's values, except the unspecified one.
 func EnumNames(e protoreflect.EnumDescriptor) []string {
 	var names []string
 	for i := range e.Values().Len() {

@@ -15,13 +15,13 @@ var (
 	period = regexp.MustCompile(`([0-9]+(?:\.[0-9]+)?) ?([a-z\x{b5}]+)[ ,]*`)
 )
 
-// units of time as people write them.
+// units maps common spellings to the units of time.ParseDuration.
 var units = map[string]string{
 	"sec": "s", "secs": "s", "second": "s", "seconds": "s", "min": "m", "mins": "m", "minute": "m", "minutes": "m",
 	"hr": "h", "hrs": "h", "hour": "h", "hours": "h",
 }
 
-// unitOf returns the unit that a number is given in, as its name says; "" where it has none.
+// unitOf returns the unit in a field's name, or "".
 func unitOf(f protoreflect.FieldDescriptor) string {
 	switch name := string(f.Name()); {
 	case strings.HasSuffix(name, "_mib"):
@@ -32,8 +32,7 @@ func unitOf(f protoreflect.FieldDescriptor) string {
 	return ""
 }
 
-// inUnit converts an amount with a unit of its own, as 2G or 512 MiB, to the field's. All units are binary, as memory and disks are
-// sold: 2GB is 2 GiB.
+// inUnit converts an amount such as 2G or 512 MiB to the field's unit. All units are binary: 2GB is 2 GiB.
 func inUnit(text string, f protoreflect.FieldDescriptor) (string, bool) {
 	unit, m := unitOf(f), amount.FindStringSubmatch(text)
 	if unit == "" || m == nil {
@@ -50,7 +49,7 @@ func inUnit(text string, f protoreflect.FieldDescriptor) (string, bool) {
 	return strconv.FormatFloat(n, 'f', 0, 64), true
 }
 
-// parseDuration is time.ParseDuration, for units as people write them too: 5 min, 2 hours, 3d.
+// parseDuration extends time.ParseDuration to forms such as 5 min, 2 hours and 3d.
 func parseDuration(text string) (time.Duration, error) {
 	v, err := time.ParseDuration(text)
 	if err == nil || period.ReplaceAllString(text, "") != "" {

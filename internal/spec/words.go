@@ -54,7 +54,7 @@ func requiredHint(f protoreflect.FieldDescriptor) string {
 	}[f.Name()]
 }
 
-// patternWords says in words what a pattern asks for.
+// patternWords describes a pattern violation without quoting the pattern.
 func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key bool) (message, hint string, ok bool) {
 	words := map[protoreflect.FullName][2]string{
 		"Repository.uris":              {"is not an http or https URL", ""},
@@ -145,7 +145,7 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 	return "", "", false
 }
 
-// toLabel makes a DNS label of what was written, or "" where nothing is left.
+// toLabel converts s to a DNS label. It returns "" if s has no usable characters.
 func toLabel(s string) string {
 	mapped := strings.Map(func(r rune) rune {
 		switch {

@@ -1,4 +1,4 @@
-// Package text bounds texts that programs write, for messages and records.
+// Package text shortens program output for use in messages and records.
 package text
 
 import "strings"

@@ -8,9 +8,9 @@ type Data struct {
 	Pool    Pool
 	// Vars are the pool's variables.
 	Vars map[string]string
-	// Secret answers the function secret; a template cannot see it otherwise. Nil means that there are no secrets to have.
+	// Secret implements the template function secret. If nil, calling that is an error.
 	Secret func(name string) (string, error)
-	// Members answers the function members. Nil makes calling it an error.
+	// Members implements the template function members. If nil, calling that is an error.
 	Members func(pool string) []Member
 }
 
@@ -23,7 +23,7 @@ type visible struct {
 
 // Machine is the machine that the file is for.
 type Machine struct {
-	// Name is the slot, as zk-1; FQDN has no final dot.
+	// Name is the slot name, such as zk-1. FQDN has no trailing dot.
 	Name, FQDN string
 	// Index is the slot's number within the pool, from 1.
 	Index int
@@ -35,10 +35,10 @@ type Machine struct {
 	ID string
 }
 
-// Pool is the pool that the machine is of.
+// Pool is the machine's pool.
 type Pool struct {
 	Name string
-	// Domain is the zone's, without a final dot.
+	// Domain is the zone's domain, without a trailing dot.
 	Domain string
 	// Members are the pool's slots in order of index, the machine itself included. They are known before any of them runs.
 	Members []Member
@@ -58,8 +58,8 @@ func (m Member) String() string { return m.Name }
 // maxSample bounds the members of sample data: more would only cost time.
 const maxSample = 64
 
-// Sample returns data as the first machine of a pool of the size would see it, with addresses of TEST-NET-1 (RFC 5737).
-// At least one and at most 64 members are made. Every secret has a value, which says that it is one.
+// Sample returns data for the first machine of a pool with 1 to 64 members, with addresses in TEST-NET-1 (RFC 5737) and placeholder values
+// for secrets.
 func Sample(pool, domain string, size int, vars map[string]string) Data {
 	d := Data{
 		Pool: Pool{Name: pool, Domain: domain}, Vars: vars,
@@ -75,15 +75,15 @@ func Sample(pool, domain string, size int, vars map[string]string) Data {
 	return d
 }
 
-// Run is what the templates of a workflow see, beside the function output.
+// Run is the data of a workflow's templates.
 type Run struct {
 	// Params are the values that the run was started with.
 	Params map[string]string
 	// Run and Workflow are names.
 	Run, Workflow string
-	// Machine is empty where no machine is meant.
+	// Machine is empty outside machine steps.
 	Machine RunMachine
 }
 
-// RunMachine is the machine that a workflow has do something.
+// RunMachine is the machine on which a workflow step runs.
 type RunMachine struct{ Name, FQDN, Address, Pool string }

@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// maxSteps bounds the turns of all loops and the calls of all defined templates of one rendering.
+	// maxSteps bounds the loop iterations and template calls of one rendering.
 	maxSteps = 500_000
-	// maxWork bounds the bytes that the functions of one rendering take and give.
+	// maxWork bounds the bytes of all function arguments and results in one rendering.
 	maxWork = 64 << 20
 	// maxVerbs bounds the verbs of one printf format: each may be as wide as package fmt allows, 1e6 columns.
 	maxVerbs = 32
-	// stepFunc is the name of the call that meter puts in. It counts a step and prints nothing.
+	// stepFunc is the function that meter inserts. It counts a step and prints nothing.
 	stepFunc = "_step"
 )
 
@@ -27,9 +27,9 @@ var (
 // budget is what one rendering may still use up.
 type budget struct {
 	steps, work int
-	// secret looks up a secret's value. told is set once one was returned, after which errors must be redacted.
-	secret func(name string) (string, error)
-	told   bool
+	// secret looks up a secret's value. revealed is set once one was returned, after which errors must be redacted.
+	secret   func(name string) (string, error)
+	revealed bool
 	// members is Data.Members.
 	members func(pool string) []Member
 }

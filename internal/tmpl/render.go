@@ -15,19 +15,19 @@ import (
 // MaxOutput is the largest rendered text in bytes.
 const MaxOutput = 1 << 20
 
-// name stands before the position in the errors of text/template.
+// name precedes the position in the errors of text/template.
 const name = "template"
 
 // Error is a fault of a template's text.
 type Error struct {
-	// Line and Column count from 1; Column is 0 where the parser does not tell it.
+	// Line and Column count from 1. Column is 0 if unknown.
 	Line, Column int
 	// Message is lower case and has no position.
 	Message string
 	cause   error
 }
 
-// Unwrap returns what ended the rendering, as the error of Data.Secret; nil for a fault of the text itself.
+// Unwrap returns the cause, such as an error from Data.Secret, or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
 func (e *Error) Error() string {
@@ -43,7 +43,7 @@ func Render(text string, data Data) ([]byte, error) {
 	return b.render(text, visible{data.Machine, data.Pool, data.Vars}, nil)
 }
 
-// Text renders a text of a workflow, within the same bounds. The function output answers what a step gave. There are no secrets.
+// Text renders a workflow's template within the same limits, without secrets. output returns an earlier step's output.
 func Text(text string, dot Run, output func(step string) (string, error)) (string, error) {
 	if !strings.Contains(text, "{{") {
 		return text, nil
@@ -58,7 +58,7 @@ func (b *budget) render(text string, dot any, more template.FuncMap) ([]byte, er
 		return nil, positioned(err)
 	}
 	for _, function := range []string{secretFunc, membersFunc} {
-		if _, err := referred(t, function); err != nil {
+		if _, err := literalArguments(t, function); err != nil {
 			return nil, err
 		}
 	}
@@ -67,13 +67,12 @@ func (b *budget) render(text string, dot any, more template.FuncMap) ([]byte, er
 	}
 	var out bounded
 	if err := t.Execute(&out, dot); err != nil {
-		return nil, b.discreet(positioned(err))
+		return nil, b.redact(positioned(err))
 	}
 	return out.Bytes(), nil
 }
 
-// Check reports whether the template parses and renders over the data, which Sample makes, as each of the pool's
-// first and last machines. Branches that the data does not enter are only parsed.
+// Check renders a template for the first and last machine of [Sample] data. Branches that are not taken are only parsed.
 func Check(text string, data Data) error {
 	if _, err := Render(text, data); err != nil {
 		return err
@@ -100,8 +99,8 @@ func (b *bounded) Write(p []byte) (int, error) {
 	return b.Buffer.Write(p)
 }
 
-// position matches the beginning of the errors of text/template, executing the part of an execution error that only
-// repeats the template's name. Programs that start often see neither: they are compiled at the first error.
+// position matches the prefix of text/template's errors, and executing the part that repeats the template's name. They are compiled on
+// first use to keep the agent's start fast.
 var (
 	position = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`^template: ` + name + `:(\d+)(?::(\d+))?: (?s:(.*))$`)

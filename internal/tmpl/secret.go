@@ -13,25 +13,24 @@ import (
 const secretFunc = "secret"
 
 var (
-	errNoSecrets = errors.New("there are no secrets to be had here")
-	// errSecret wraps what the owner of the data said about a secret: it is no value.
-	errSecret = errors.New("the secret cannot be had")
+	errNoSecrets = errors.New("secrets are not available here")
+	// errSecret marks an error from Data.Secret, which contains no secret value and needs no redaction.
+	errSecret = errors.New("cannot read the secret")
 )
 
-// Secrets returns the names of the secrets that a template refers to, in whatever branch, sorted. A text that is no
-// template refers to none.
+// Secrets returns the sorted names of the secrets in all branches of a template, or nil if the template is invalid.
 func Secrets(text string) []string { return references(text, secretFunc) }
 
 // references returns the sorted arguments of all calls of a function.
 func references(text, function string) []string {
 	if !strings.Contains(text, function) {
-		return nil // most templates: parsing costs more than looking
+		return nil // Avoids parsing most templates.
 	}
 	t, err := template.New(name).Funcs((&budget{}).funcs()).Parse(text)
 	if err != nil {
 		return nil
 	}
-	names, err := referred(t, function)
+	names, err := literalArguments(t, function)
 	if err != nil {
 		return nil
 	}
@@ -47,7 +46,7 @@ func (b *budget) reveal(name string) (string, error) {
 	if err != nil {
 		return "", &secretError{err}
 	}
-	b.told = true
+	b.revealed = true
 	return value, b.spend(len(value))
 }
 
@@ -57,9 +56,9 @@ type secretError struct{ err error }
 func (e *secretError) Error() string   { return errSecret.Error() + ": " + e.err.Error() }
 func (e *secretError) Unwrap() []error { return []error{errSecret, e.err} }
 
-// discreet strips the details from an error raised after a secret was read, since they may contain it in some form.
-func (b *budget) discreet(err *Error) *Error {
-	if !b.told || errors.Is(err.cause, errSecret) {
+// redact strips the details from an error raised after a secret was read, since they may contain it in some form.
+func (b *budget) redact(err *Error) *Error {
+	if !b.revealed || errors.Is(err.cause, errSecret) {
 		return err
 	}
 	where, _, ok := strings.Cut(err.Message, ">: ")
@@ -67,13 +66,12 @@ func (b *budget) discreet(err *Error) *Error {
 		return err
 	}
 	err.cause = nil
-	err.Message = where + ">: fails; why is left out, for it could tell a secret"
+	err.Message = where + ">: failed; the reason is hidden because it could reveal a secret"
 	return err
 }
 
-// referred returns the names in all calls of a function, and refuses calls whose argument is no literal: nobody could tell
-// beforehand what such a template needs.
-func referred(t *template.Template, function string) ([]string, error) {
+// literalArguments returns the names passed to a function. They must be literals, so that dependencies are known before rendering.
+func literalArguments(t *template.Template, function string) ([]string, error) {
 	names := map[string]bool{}
 	var bad *Error
 	for _, defined := range t.Templates() {
@@ -113,7 +111,7 @@ func referred(t *template.Template, function string) ([]string, error) {
 func misuse(tree *parse.Tree, n parse.Node, function string) *Error {
 	example := map[string]string{secretFunc: `secret "db-password"`, membersFunc: `members "db"`}[function]
 	where, context := tree.ErrorContext(n)
-	err := positioned(errors.New("template: " + where + ": <" + context + ">: " + function + " takes one name in quotes, as " + example))
+	err := positioned(errors.New("template: " + where + ": <" + context + ">: " + function + " takes one name in quotes, for example " + example))
 	return err
 }
 

@@ -35,7 +35,7 @@ func TestSecret(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		`{{ secret .Vars.port }}`:                    `line 1:4: <secret .Vars.port>: secret takes one name in quotes, as secret "db-password"`,
+		`{{ secret .Vars.port }}`:                    `line 1:4: <secret .Vars.port>: secret takes one name in quotes, for example secret "db-password"`,
 		"x\n{{ \"db\" | secret }}":                   `line 2:11: <secret>: secret takes one name`,
 		`{{ secret }}`:                               "secret takes one name",
 		`{{ print secret }}`:                         "secret takes one name",
@@ -43,8 +43,8 @@ func TestSecret(t *testing.T) {
 		`{{ if false }}{{ secret $.Vars }}{{ end }}`: "secret takes one name",
 		`{{ define "a" }}{{ secret . }}{{ end }}`:    "secret takes one name",
 		`{{ .Secret }}`:                              "can't evaluate field Secret",
-		`{{ secret "none" }}`:                        "the secret cannot be had: it has no value",
-		`{{ secret "db" }}{{ secret "none" }}`:       "the secret cannot be had: it has no value",
+		`{{ secret "none" }}`:                        "cannot read the secret: it has no value",
+		`{{ secret "db" }}{{ secret "none" }}`:       "cannot read the secret: it has no value",
 	} {
 		if _, err := tmpl.Render(text, data); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Render(%q): %v, want %q", text, err, want)

@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Network is the range that the pools here and near share, VPN that of their Vpn.
+// Network is the range shared by the tested pool and the pool near. VPN is the range of their VPN.
 const (
 	Network = "10.88.0.0/24"
 	VPN     = "10.90.0.0/24"
@@ -22,7 +22,7 @@ var peers = []firewall.Peer{
 	{Name: "none", Beside: true, Network: netip.MustParsePrefix(Network)},
 }
 
-// World is that of a pool with two machines. Beside it are the pools near, with a machine, and none, without; far is elsewhere.
+// World has the tested pool with two machines, the pools near (one machine) and none (empty) in its network, and far in another.
 func World(pool string) firewall.World {
 	all := append(slices.Clone(peers), firewall.Peer{Name: pool, Beside: true, Network: netip.MustParsePrefix(Network)})
 	return firewall.World{
@@ -49,10 +49,10 @@ func World(pool string) firewall.World {
 	}
 }
 
-// Own is what the product's own rules depend on.
+// Own holds the parameters of the built-in rules.
 var Own = firewall.Own{VPN: 51821, Servers: []netip.Prefix{netip.MustParsePrefix("10.88.0.1/32"), netip.MustParsePrefix("192.0.2.1/32")}}
 
-// From are who sends packets, each by the name that cases have for it.
+// From maps the sender names used in cases to their addresses.
 var From = map[string]netip.Addr{
 	"server": netip.MustParseAddr("10.88.0.1"), "self": netip.MustParseAddr("10.88.0.11"), "self6": netip.MustParseAddr("2001:db8:1::10"),
 	"near": netip.MustParseAddr("10.88.0.20"), "near6": netip.MustParseAddr("2001:db8:1::20"), "far": netip.MustParseAddr("10.99.0.5"),
@@ -61,12 +61,12 @@ var From = map[string]netip.Addr{
 
 var everybody = []string{"far", "near", "near6", "network", "self", "self6", "server", "world", "world6"}
 
-// Case is a firewall and who gets in by TCP port 80, past the cloud and the machine.
+// Case is a firewall and the senders that reach TCP port 80 through both the cloud and the host firewall.
 type Case struct {
 	Name     string
 	Firewall *provisionrv1.Firewall
 	In       []string
-	// Kept are who the machines would let in, and a cloud has to keep out, for it can only allow.
+	// Kept lists the senders that the host would admit but a cloud must block, because it has no drop rules.
 	Kept []string
 }
 
@@ -78,7 +78,7 @@ func drop(ports string, from ...string) *provisionrv1.FirewallRule {
 	return &provisionrv1.FirewallRule{Name: "no", Ports: []string{ports}, From: from, Drop: true}
 }
 
-// Cases are all forms of sources, allowed and dropped.
+// Cases covers every form of source, both allowed and dropped.
 func Cases(pool string) []Case {
 	of := func(name string, in []string, rules ...*provisionrv1.FirewallRule) Case {
 		return Case{Name: name, Firewall: &provisionrv1.Firewall{Rules: rules}, In: in}
@@ -115,7 +115,7 @@ func Cases(pool string) []Case {
 	}
 }
 
-// Needed are the ports that the product needs, and who gets in there whatever the rules say.
+// Needed lists the built-in ports and the senders that reach them without any rule in the manifest.
 var Needed = []struct {
 	Protocol firewall.Protocol
 	Port     uint16

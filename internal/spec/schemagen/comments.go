@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -35,19 +36,10 @@ func readComments(path string) (comments, error) {
 // message returns the comment of a message. A comment of one line without a full stop is a title to OpenAPI.
 func (c comments) message(m protoreflect.MessageDescriptor) string {
 	d := c.Definitions["v1"+string(m.Name())]
-	return first(d.Description, d.Title)
+	return cmp.Or(d.Description, d.Title)
 }
 
 func (c comments) field(f protoreflect.FieldDescriptor) string {
 	p := c.Definitions["v1"+string(f.Parent().Name())].Properties[f.JSONName()]
-	return first(p.Description, p.Title)
-}
-
-func first(texts ...string) string {
-	for _, t := range texts {
-		if t != "" {
-			return t
-		}
-	}
-	return ""
+	return cmp.Or(p.Description, p.Title)
 }

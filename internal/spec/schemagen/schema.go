@@ -185,7 +185,7 @@ func fieldRules(f protoreflect.FieldDescriptor) *validate.FieldRules {
 	return rules
 }
 
-// messageRules are the words of the rules about a message as a whole.
+// messageRules returns the error texts of a message's CEL rules.
 func messageRules(m protoreflect.MessageDescriptor) []string {
 	rules, err := protovalidate.ResolveMessageRules(m)
 	if err != nil {

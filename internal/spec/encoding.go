@@ -11,9 +11,9 @@ const (
 	noBreakSpace  = "\u00a0"
 )
 
-// asSaved returns the text of a file without what editors put into it: the byte-order marks of files that were joined. Text in another
-// encoding than UTF-8 is refused, as it would be misread; UTF-16 is known by its mark, and left to the parser.
-func asSaved(s Source) ([]byte, *Problem) {
+// normalizeEncoding removes the byte-order marks inside concatenated files, and rejects invalid UTF-8. UTF-16 with a byte-order mark is
+// left to the parser.
+func normalizeEncoding(s Source) ([]byte, *Problem) {
 	if bytes.HasPrefix(s.Data, []byte{0xff, 0xfe}) || bytes.HasPrefix(s.Data, []byte{0xfe, 0xff}) {
 		return s.Data, nil
 	}
@@ -41,14 +41,14 @@ func invalidAt(data []byte) int {
 	return -1
 }
 
-// explainSpaces says of problems in lines with a no-break space that this is the cause, which nobody sees.
+// explainSpaces adds a hint to problems on lines with a no-break space, which editors do not show.
 func explainSpaces(s Source, problems Problems) {
 	if !bytes.Contains(s.Data, []byte(noBreakSpace)) {
 		return
 	}
 	lines := strings.Split(string(s.Data), "\n")
 	for i := range problems {
-		// The parser may name the line after the one that it stumbles over.
+		// The parser may report the line after the faulty one.
 		for _, n := range []int{problems[i].Line, problems[i].Line - 1} {
 			if problems[i].File == s.Name && n > 0 && n <= len(lines) && strings.Contains(lines[n-1], noBreakSpace) {
 				problems[i].Hint = "the line contains a no-break space, probably from a web page or word processor: replace it with a normal space"
