@@ -144,7 +144,7 @@ func (doc *openAPI) operation(method protoreflect.MethodDescriptor, r route) obj
 	return op
 }
 
-// exampleNames are by the collection in the path. The test with Schemathesis creates these objects.
+// exampleNames is keyed by the collection in the path. The Schemathesis test creates these objects.
 var exampleNames = map[string]string{
 	"pools": "web", "rollouts": "web", "machines": "web-1", "zones": "default", "records": "www", "networks": "local", "providers": "local",
 	"keys": "provisionr.internal", "vpns": "office", "vpn-peers": "ann", "users": "ann", "workflows": "restart", "workflow-runs": "restart-1",

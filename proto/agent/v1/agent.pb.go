@@ -2214,21 +2214,20 @@ func (x *Reboot) GetBootId() string {
 	return ""
 }
 
-// Task has the agent run a command once: it remembers the ids of tasks, and answers the same one again with what came of it. The
-// command goes on when the session ends.
+// Task asks the agent to run a command at most once. Repeating a task's ID returns its result. The command outlives the session.
 type Task struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Command []string               `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
 	Stdin   []byte                 `protobuf:"bytes,3,opt,name=stdin,proto3" json:"stdin,omitempty"`
-	// Environment in addition to that of the agent's commands.
+	// Variables to add to the command's environment.
 	Environment map[string]string    `protobuf:"bytes,4,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Timeout     *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// Collect are files that are read once the command has ended.
+	// Files to read after the command has ended.
 	Collect []string `protobuf:"bytes,6,rep,name=collect,proto3" json:"collect,omitempty"`
-	// Wait is how long an answer may take where the command still runs.
+	// How long the agent may delay its answer while the command is running.
 	Wait *durationpb.Duration `protobuf:"bytes,7,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Cancel ends the command where it runs, and begins none.
+	// Stop the command if it is running, and never start it.
 	Cancel        bool `protobuf:"varint,8,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2322,12 +2321,12 @@ func (x *Task) GetCancel() bool {
 
 type TaskResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// State is running, ended, or unknown: the command was begun, and the agent ended before it did.
+	// One of running, ended or unknown (the agent stopped while the command was running).
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	Exit  int32  `protobuf:"varint,2,opt,name=exit,proto3" json:"exit,omitempty"`
-	// Output is the end of what it printed, stdout and stderr as they came.
+	// The tail of the combined standard output and standard error.
 	Output []byte `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
-	// Error says why it could not run, or was ended.
+	// Why the command could not start or was stopped.
 	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	Files         []*TaskFile            `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
 	Started       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`

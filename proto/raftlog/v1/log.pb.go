@@ -2585,12 +2585,12 @@ func (x *AdvanceRun) GetEvents() []*v1.Event {
 	return nil
 }
 
-// AnswerGate is what a person says to the question of a run.
+// AnswerGate records a user's approval or rejection of a waiting run.
 type AnswerGate struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Run    string                 `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
 	Answer *v1.ApprovalAnswer     `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
-	// Shown, where given, must be what is asked.
+	// If set, must match the current approval request.
 	Shown         []string `protobuf:"bytes,3,rep,name=shown,proto3" json:"shown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
