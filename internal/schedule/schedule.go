@@ -2,6 +2,7 @@
 package schedule
 
 import (
+	"strings"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -20,6 +21,10 @@ func Parse(text, timezone string) (Schedule, error) {
 	zone, err := time.LoadLocation(timezone)
 	if err != nil || timezone == "Local" {
 		return Schedule{}, errs.New(errs.Invalid, "there is no time zone %q", timezone).WithHint("for example Europe/Berlin")
+	}
+	// The library accepts a TZ= prefix, and panics if no space follows it.
+	if strings.Contains(text, "=") {
+		return Schedule{}, errs.New(errs.Invalid, "%q is not a schedule", text).WithHint("put the time zone in the timezone field")
 	}
 	times, err := cron.ParseStandard(text)
 	if err != nil {

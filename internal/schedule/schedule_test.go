@@ -22,7 +22,7 @@ func TestNext(t *testing.T) {
 			t.Errorf("%s in %q: %s, want %s", c.text, c.zone, got, c.want)
 		}
 	}
-	for _, bad := range [][2]string{{"every day", ""}, {"0 3 * *", ""}, {"0 3 * * *", "Berlin"}, {"0 3 * * *", "Local"}, {"99 3 * * *", ""}} {
+	for _, bad := range [][2]string{{"every day", ""}, {"0 3 * *", ""}, {"0 3 * * *", "Berlin"}, {"0 3 * * *", "Local"}, {"99 3 * * *", ""}, {"TZ=UTC", ""}, {"CRON_TZ=UTC", ""}} {
 		if _, err := Parse(bad[0], bad[1]); err == nil {
 			t.Errorf("%q is taken", bad)
 		}
