@@ -90,6 +90,7 @@ func checkSysctl(d *document, spec *provisionrv1.PoolSpec) {
 
 func checkFilesystems(d *document, spec *provisionrv1.PoolSpec) {
 	all := spec.Filesystems
+	d.unique("spec.filesystems", len(all), func(i int) (string, string) { return "path", all[i].Path })
 	d.unique("spec.filesystems", len(all), func(i int) (string, string) {
 		if all[i].Disk == 0 {
 			return "device", all[i].Device

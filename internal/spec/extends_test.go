@@ -38,6 +38,7 @@ func TestMistakesInClusteredServices(t *testing.T) {
 		`size: 1, safety: {keepAtLeast: 2}`:                       "safety.keepAtLeast is 2",
 		`users: [{name: db, limits: {files: "1"}}]`:               "there is no limit",
 		`users: [{name: db, limits: {nofile: 64k}}]`:              "is not a limit",
+		`filesystems: [{path: /a, disk: 1}, {path: /a, disk: 2}]`: "is given twice",
 		`transparentHugePages: never`:                             "with their host",
 		`verify: {hadoopConfig: /etc/hadoop}`:                     "requires the hadoop profile",
 		`files: [{path: /a, template: "{{members .Pool.Name}}"}]`: "one name in quotes",
