@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"bytes"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -79,11 +80,21 @@ func itemStep(item *yaml.Node, index int) string {
 
 func diffNodes(before, after *yaml.Node, path string, changes *[]*provisionrv1.FieldChange) {
 	old, now := children(before), children(after)
-	if old == nil && now == nil {
-		if a, b := inline(before), inline(after); a != b {
+	report := func(a, b string) {
+		if a != b {
 			*changes = append(*changes, &provisionrv1.FieldChange{Path: strings.TrimPrefix(path, "."), Before: shorten(a, b), After: shorten(b, a)})
 		}
+	}
+	if old == nil && now == nil {
+		if a, b := inline(before), inline(after); a != b {
+			report(a, b)
+		} else {
+			report(quoted(before), quoted(after))
+		}
 		return
+	}
+	if path == ".spec.steps" && before != nil && after != nil {
+		report(entryNames(before), entryNames(after)) // A workflow's steps are matched by name, but their order matters.
 	}
 	find := func(entries []entry, step string) *yaml.Node {
 		for _, e := range entries {
@@ -101,6 +112,23 @@ func diffNodes(before, after *yaml.Node, path string, changes *[]*provisionrv1.F
 			diffNodes(nil, e.node, path+e.step, changes)
 		}
 	}
+}
+
+func entryNames(list *yaml.Node) string {
+	var names []string
+	for _, entry := range list.Content {
+		names = append(names, entryName(entry))
+	}
+	return strings.Join(names, ", ")
+}
+
+// quoted writes a value as JSON. Unlike inline, it distinguishes an empty string from none, and shows where list items end.
+func quoted(n *yaml.Node) string {
+	var out bytes.Buffer
+	if n != nil {
+		writeJSON(&out, n)
+	}
+	return out.String()
 }
 
 // inline writes a scalar, or a list of scalars, on one line.

@@ -43,9 +43,7 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 // MarshalJSON writes a message as JSON with the same content as Marshal, indented by two spaces, ending in a newline.
 func MarshalJSON(m proto.Message) ([]byte, error) {
 	var compact, out bytes.Buffer
-	if err := writeJSON(&compact, node(unwrap(m).ProtoReflect(), false)); err != nil {
-		return nil, err
-	}
+	writeJSON(&compact, node(unwrap(m).ProtoReflect(), false))
 	if err := json.Indent(&out, compact.Bytes(), "", "  "); err != nil {
 		return nil, err
 	}
@@ -154,7 +152,7 @@ func FormatDuration(d time.Duration) string {
 }
 
 // writeJSON writes a tree that node made.
-func writeJSON(out *bytes.Buffer, n *yaml.Node) error {
+func writeJSON(out *bytes.Buffer, n *yaml.Node) {
 	switch n.Kind {
 	case yaml.MappingNode:
 		out.WriteByte('{')
@@ -162,37 +160,27 @@ func writeJSON(out *bytes.Buffer, n *yaml.Node) error {
 			if i > 0 {
 				out.WriteByte(',')
 			}
-			if err := writeJSON(out, n.Content[i]); err != nil {
-				return err
-			}
+			writeJSON(out, n.Content[i])
 			out.WriteByte(':')
-			if err := writeJSON(out, n.Content[i+1]); err != nil {
-				return err
-			}
+			writeJSON(out, n.Content[i+1])
 		}
 		out.WriteByte('}')
-		return nil
+		return
 	case yaml.SequenceNode:
 		out.WriteByte('[')
 		for i, c := range n.Content {
 			if i > 0 {
 				out.WriteByte(',')
 			}
-			if err := writeJSON(out, c); err != nil {
-				return err
-			}
+			writeJSON(out, c)
 		}
 		out.WriteByte(']')
-		return nil
+		return
 	}
 	if n.Tag != strTag {
 		out.WriteString(n.Value)
-		return nil
+		return
 	}
-	text, err := json.Marshal(n.Value)
-	if err != nil {
-		return err
-	}
+	text, _ := json.Marshal(n.Value) // Strings always encode.
 	out.Write(text)
-	return nil
 }
