@@ -9,14 +9,21 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/alpn"
 )
 
 // MaxMessage bounds a gRPC message between members, in bytes. It holds the largest request that consensus takes.
 const MaxMessage = 16 << 20
+
+const (
+	// streamWindow is a stream's flow-control window in bytes. A dynamic one would cost a ping after almost every message.
+	streamWindow = 1 << 20
+	// pingAfter is how long a connection with open calls may be silent before it is tested.
+	pingAfter = 10 * time.Second
+)
 
 // ConnsConfig says how to reach members.
 type ConnsConfig struct {
@@ -71,14 +78,15 @@ func (c *Conns) Conn(_ context.Context, member string) (*grpc.ClientConn, error)
 			}
 			return c.dial(ctx, member, address, ProtocolGRPC)
 		}),
-		grpc.WithTransportCredentials(handshaken{}),
+		grpc.WithTransportCredentials(alpn.Credentials()),
+		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(MaxMessage),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
 		// A member that is back should be found within a second; one that hangs should be noticed soon.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: 5 * time.Second,
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingAfter, Timeout: 5 * time.Second}),
 	)
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot connect to server %s: %w", member, err)
@@ -136,36 +144,3 @@ func (c *Conns) Close() error {
 	}
 	return nil
 }
-
-// handshaken passes connections that are past their TLS handshake to gRPC, with the state of the handshake.
-type handshaken struct{}
-
-// ServerCredentials serve the connections of [Listener.GRPC]; peer.AuthInfo is a credentials.TLSInfo.
-func ServerCredentials() credentials.TransportCredentials { return handshaken{} }
-
-func (handshaken) info(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	tlsConn, ok := conn.(*tls.Conn)
-	if !ok {
-		return nil, nil, errs.New(errs.Internal, "a member connection is not past its handshake")
-	}
-	return conn, credentials.TLSInfo{
-		State:          tlsConn.ConnectionState(),
-		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
-	}, nil
-}
-
-func (h handshaken) ClientHandshake(_ context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return h.info(conn)
-}
-
-func (h handshaken) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return h.info(conn)
-}
-
-func (handshaken) Info() credentials.ProtocolInfo {
-	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
-}
-
-func (h handshaken) Clone() credentials.TransportCredentials { return h }
-
-func (handshaken) OverrideServerName(string) error { return nil }

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
+	"github.com/provisionr/provisionr/server/alpn"
 )
 
 // TestOnlyMembers: the certificate of a server that was removed is good for nothing, long before it ends.
@@ -47,7 +48,7 @@ func TestOnlyMembers(t *testing.T) {
 			return errs.New(errs.Denied, "removed")
 		}
 		return nil
-	}), grpc.Creds(ServerCredentials()))...)
+	}), grpc.Creds(alpn.Credentials()))...)
 	memberv1.RegisterMemberServiceServer(rpc, memberv1.UnimplementedMemberServiceServer{})
 	go func() { _ = rpc.Serve(&handshaking{inner, server}) }()
 	t.Cleanup(rpc.Stop)

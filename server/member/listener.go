@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/alpn"
 )
 
 // The protocols of the port, by ALPN.
@@ -21,11 +22,9 @@ const (
 
 // Bounds of what connects.
 const (
-	// maxHandshakes is how many connections may be in their TLS handshake at once; more wait in the kernel's queue.
+	// maxHandshakes is how many connections may be in their TLS handshake or wait for their server. More wait in the kernel's queue.
 	maxHandshakes    = 128
 	handshakeTimeout = 10 * time.Second
-	// acceptQueue is how many connections wait for a protocol's server to accept them; more are closed.
-	acceptQueue = 128
 )
 
 // ListenerConfig says what to listen on.
@@ -48,7 +47,7 @@ type Listener struct {
 	// removed is that of the configuration.
 	removed func(*x509.Certificate) bool
 
-	raft, grpc *accepted
+	raft, grpc *alpn.Queue
 	handshakes chan struct{}
 	wg         sync.WaitGroup
 
@@ -86,14 +85,14 @@ func NewListener(c ListenerConfig) (*Listener, error) {
 		c.Removed = func(*x509.Certificate) bool { return false }
 	}
 	l := &Listener{inner: c.Inner, tls: config, log: c.Logger, removed: c.Removed, handshakes: make(chan struct{}, maxHandshakes), open: map[*link]*x509.Certificate{}}
-	l.raft, l.grpc = newAccepted(c.Inner.Addr()), newAccepted(c.Inner.Addr())
+	l.raft, l.grpc = alpn.NewQueue(c.Inner.Addr()), alpn.NewQueue(c.Inner.Addr())
 	return l, nil
 }
 
 // Raft returns the listener of Raft's connections.
 func (l *Listener) Raft() net.Listener { return l.raft }
 
-// GRPC returns the listener of gRPC connections. They are past their handshake: serve them with [ServerCredentials].
+// GRPC returns the listener of gRPC connections. They are past their handshake: serve them with [alpn.Credentials].
 func (l *Listener) GRPC() net.Listener { return l.grpc }
 
 // Run accepts until the context ends or the inner listener fails; then it closes everything and returns why.
@@ -163,10 +162,7 @@ func (l *Listener) admit(ctx context.Context, accepted net.Conn) {
 		_ = conn.Close()
 		return
 	}
-	if !to.offer(conn) {
-		l.log.Warn("member connection dropped: too many wait", "remote", raw.RemoteAddr())
-		_ = conn.Close()
-	}
+	to.Put(conn)
 }
 
 // track remembers a connection until it is closed; peer is nil before its handshake. It reports whether the listener is open.
@@ -212,55 +208,3 @@ func (l *Listener) Close() error {
 	_ = l.grpc.Close()
 	return l.inner.Close()
 }
-
-// accepted is the net.Listener of one protocol.
-type accepted struct {
-	addr  net.Addr
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
-}
-
-func newAccepted(addr net.Addr) *accepted {
-	return &accepted{addr: addr, conns: make(chan net.Conn, acceptQueue), done: make(chan struct{})}
-}
-
-func (a *accepted) offer(conn net.Conn) bool {
-	select {
-	case <-a.done:
-		return false
-	default:
-	}
-	select {
-	case a.conns <- conn:
-		return true
-	default:
-		return false
-	}
-}
-
-// Accept implements net.Listener.
-func (a *accepted) Accept() (net.Conn, error) {
-	select {
-	case <-a.done:
-		return nil, net.ErrClosed
-	case conn := <-a.conns:
-		return conn, nil
-	}
-}
-
-// Close implements net.Listener. Connections that nobody accepted are closed.
-func (a *accepted) Close() error {
-	a.once.Do(func() { close(a.done) })
-	for {
-		select {
-		case conn := <-a.conns:
-			_ = conn.Close()
-		default:
-			return nil
-		}
-	}
-}
-
-// Addr implements net.Listener.
-func (a *accepted) Addr() net.Addr { return a.addr }

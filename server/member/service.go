@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -12,6 +13,7 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/alpn"
 )
 
 // Consensus does what the leader does for other members. Methods named Local are refused with Unavailable by a
@@ -52,7 +54,9 @@ func NewService(consensus Consensus, sessions Sessions) *Service {
 // NewServer returns a gRPC server for [Listener.GRPC] with the bounds of this package and the service registered.
 func NewServer(s *Service, options ...grpc.ServerOption) *grpc.Server {
 	options = append([]grpc.ServerOption{
-		grpc.Creds(ServerCredentials()), grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.MaxConcurrentStreams(4096),
+		grpc.Creds(alpn.Credentials()), grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.MaxConcurrentStreams(4096),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(MaxMessage), grpc.NumStreamWorkers(4),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingAfter / 2}),
 	}, options...)
 	server := grpc.NewServer(options...)
 	memberv1.RegisterMemberServiceServer(server, s)
