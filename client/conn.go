@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -90,6 +91,9 @@ func dialOptions(config Config) ([]grpc.DialOption, error) {
 	identity := pki.ClientConfig{Roots: func() []*x509.Certificate { return roots }, Cluster: config.Cluster}
 	if config.Certificate != nil {
 		identity.Certificate = func() (*tls.Certificate, error) { return config.Certificate, nil }
+	}
+	if config.Certificate != nil || config.Token != "" {
+		identity.Protocols = []string{pki.DirectGRPC} // gRPC adds "h2".
 	}
 	transport, err := pki.ClientTLS(identity)
 	if err != nil {
@@ -194,7 +198,8 @@ func withIdempotencyKey(req proto.Message) proto.Message {
 	m := req.ProtoReflect()
 	if field := provisionrv1.IdempotencyField(m.Descriptor()); field != nil && m.IsValid() && !m.Has(field) {
 		req = proto.Clone(req)
-		req.ProtoReflect().Set(field, protoreflect.ValueOfString(rand.Text()))
+		// Keys that sort by time are cheaper for the servers to index.
+		req.ProtoReflect().Set(field, protoreflect.ValueOfString(strconv.FormatInt(time.Now().UnixMicro(), 36)+rand.Text()))
 	}
 	return req
 }

@@ -128,7 +128,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	s.actor = service.Actor()
 	config, err := pki.ServerTLS(pki.ServerConfig{
 		Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(),
-		Optional: true, Protocols: []string{"h2", "http/1.1"},
+		Optional: true, Protocols: api.Protocols(),
 	})
 	if err != nil {
 		return err

@@ -177,7 +177,8 @@ const JoinMethod = memberv1.JoinService_Join_FullMethodName
 type API struct {
 	config  Config
 	handler http.Handler
-	grpc    *grpc.Server
+	// grpc serves the calls that handler passes to it, and direct serves connections of its own.
+	grpc, direct *grpc.Server
 }
 
 // New returns an API. The door must let [JoinMethod] through, or new servers cannot join.
@@ -191,13 +192,15 @@ func New(c Config) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
-	// gRPC clients call the server and the REST gateway calls the loopback. Both share services and interceptors.
-	server := grpc.NewServer(grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream))
+	// gRPC clients call a server and the REST gateway calls the loopback. All share services and interceptors.
+	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream)}
+	a := &API{config: c, grpc: grpc.NewServer(options...)}
+	a.direct = grpc.NewServer(append(options, a.directOptions()...)...)
 	loopback := newLoopback(chain)
-	register(both{server, loopback}, b)
-	memberv1.RegisterJoinServiceServer(server, &joinService{base: b})
+	register(registrars{a.grpc, a.direct, loopback}, b)
+	memberv1.RegisterJoinServiceServer(a.grpc, &joinService{base: b})
 	if c.SignIn != nil {
-		provisionrv1.RegisterSignInServiceServer(server, c.SignIn)
+		provisionrv1.RegisterSignInServiceServer(a.grpc, c.SignIn)
 	}
 	gateway, err := newGateway(loopback)
 	if err != nil {
@@ -207,7 +210,6 @@ func New(c Config) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &API{config: c, grpc: server}
 	a.handler = a.routes(gateway, console)
 	return a, nil
 }
@@ -261,10 +263,11 @@ func register(to grpc.ServiceRegistrar, b *base) {
 	provisionrv1.RegisterWorkflowServiceServer(to, &workflowService{base: b})
 }
 
-// both registers a service for callers from outside and for REST.
-type both [2]grpc.ServiceRegistrar
+// registrars registers a service with each of its elements.
+type registrars []grpc.ServiceRegistrar
 
-func (b both) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	b[0].RegisterService(desc, impl)
-	b[1].RegisterService(desc, impl)
+func (all registrars) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	for _, r := range all {
+		r.RegisterService(desc, impl)
+	}
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/rand"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -116,7 +117,8 @@ func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Comma
 		return nil, errs.New(errs.Invalid, "cannot accept request_id: longer than %d bytes", maxRequestID)
 	}
 	if requestID == "" {
-		requestID = newID()
+		// IDs that sort by time are much cheaper for every server to index and to expire.
+		requestID = strconv.FormatInt(time.Now().UnixMicro(), 36) + newID()[:16]
 	} else {
 		requestID = callersID(caller, requestID)
 	}

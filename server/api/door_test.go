@@ -82,16 +82,17 @@ func TestDoor(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			conn := c.dial(tt.cert)
 			ctx := t.Context()
 			if tt.token != "" {
 				ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+tt.token)
 			}
-			pools := provisionrv1.NewPoolServiceClient(conn)
-			_, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
-			checkRPC(t, "read", err, tt.read, broken)
-			_, err = pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "web", Size: 1})
-			checkRPC(t, "write", err, tt.write, broken)
+			for _, protocol := range []string{"h2", pki.DirectGRPC} {
+				pools := provisionrv1.NewPoolServiceClient(c.dial(tt.cert, protocol))
+				_, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+				checkRPC(t, protocol+" read", err, tt.read, broken)
+				_, err = pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "web", Size: 1})
+				checkRPC(t, protocol+" write", err, tt.write, broken)
+			}
 
 			client := c.web(tt.cert)
 			if tt.read == broken {
@@ -209,7 +210,7 @@ func TestRandomBytes(t *testing.T) {
 		_ = conn.Close()
 	}
 	// The same within TLS, past the handshake.
-	for _, protocol := range []string{"h2", "http/1.1"} {
+	for _, protocol := range Protocols() {
 		conn, err := tls.Dial("tcp", c.addr, c.clientTLS(nil, protocol))
 		c.ok(err)
 		c.ok(conn.SetDeadline(time.Now().Add(5 * time.Second)))

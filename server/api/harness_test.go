@@ -57,6 +57,7 @@ type cluster struct {
 	url          string
 	addr         string
 	config       Config
+	stop         func()
 	// fault is what keeps the server from writing, behind what keeps it from knowing the newest state.
 	fault, behind error
 }
@@ -186,7 +187,7 @@ func newCluster(t *testing.T) *cluster {
 	})
 	c.ok(err)
 	config, err := pki.ServerTLS(pki.ServerConfig{
-		Certificate: identity.Certificate, Roots: c.authority.Roots, Cluster: c.id, Optional: true, Protocols: []string{"h2", "http/1.1"},
+		Certificate: identity.Certificate, Roots: c.authority.Roots, Cluster: c.id, Optional: true, Protocols: Protocols(),
 	})
 	c.ok(err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -194,6 +195,7 @@ func newCluster(t *testing.T) *cluster {
 	c.addr, c.config = listener.Addr().String(), api.config
 	c.url = "https://" + c.addr
 	ctx, stop := context.WithCancel(context.Background())
+	c.stop = stop
 	served := make(chan error, 1)
 	go func() { served <- api.Run(ctx, listener, config) }()
 	t.Cleanup(func() {
@@ -308,9 +310,9 @@ func (c *cluster) clientTLS(cert *tls.Certificate, protocols ...string) *tls.Con
 }
 
 // dial returns a gRPC connection with a certificate or none.
-func (c *cluster) dial(cert *tls.Certificate) *grpc.ClientConn {
+func (c *cluster) dial(cert *tls.Certificate, protocols ...string) *grpc.ClientConn {
 	c.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+c.addr, grpc.WithTransportCredentials(credentials.NewTLS(c.clientTLS(cert, "h2"))))
+	conn, err := grpc.NewClient("passthrough:///"+c.addr, grpc.WithTransportCredentials(credentials.NewTLS(c.clientTLS(cert, protocols...))))
 	c.ok(err)
 	c.t.Cleanup(func() { conn.Close() })
 	return conn
@@ -323,7 +325,7 @@ func (c *cluster) as(role provisionrv1.Role) *grpc.ClientConn {
 	if c.store.Read().User(name) == nil {
 		c.user(name, role)
 	}
-	return c.dial(c.cert(pki.User, name))
+	return c.dial(c.cert(pki.User, name), pki.DirectGRPC)
 }
 
 const (

@@ -7,12 +7,15 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"golang.org/x/net/netutil"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/alpn"
 	"github.com/provisionr/provisionr/server/apidocs"
 	"github.com/provisionr/provisionr/server/auth"
 )
@@ -37,15 +40,19 @@ func (a *API) routes(gateway, console http.Handler) http.Handler {
 	apidocs.Register(mux)
 	mux.Handle("/", console)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if a.config.RequestContext != nil {
-			r = r.WithContext(a.config.RequestContext(r))
-		}
-		if auth.IsGRPC(r) {
+		if r = a.withRequestContext(r); auth.IsGRPC(r) {
 			rpc.ServeHTTP(w, r)
 			return
 		}
 		mux.ServeHTTP(w, r)
 	})
+}
+
+func (a *API) withRequestContext(r *http.Request) *http.Request {
+	if a.config.RequestContext == nil {
+		return r
+	}
+	return r.WithContext(a.config.RequestContext(r))
 }
 
 // notCrossOrigin keeps other sites' pages from acting with the client certificate of the browser that shows them.
@@ -78,30 +85,43 @@ func openAPI(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(provisionrv1.OpenAPI())
 }
 
-// When the server stops, calls have drain to finish before their contexts are cancelled, which ends streams, and
-// shutdownGrace until their connections are cut.
+// Bounds of a connection.
 const (
-	drain         = time.Second
-	shutdownGrace = 5 * time.Second
+	// headerTimeout includes the TLS handshake. Bodies have no deadline, because a snapshot may take long to upload.
+	headerTimeout = 10 * time.Second
+	idleTimeout   = 2 * time.Minute
+	// Pings detect a client that disappeared without closing its connection.
+	pingAfter, pingTimeout = 30 * time.Second, 15 * time.Second
+	maxStreams             = 250
+	// maxHeaders and the flow-control window are in bytes.
+	maxHeaders, window = 64 << 10, 1 << 20
+	// When the server stops, calls are cancelled after drain, and connections are closed after shutdownGrace.
+	drain, shutdownGrace = time.Second, 5 * time.Second
 )
 
-// Run serves until ctx ends. It closes the listener, which must be a plain one: TLS is added here.
+// Protocols returns the ALPN protocols that the configuration of [API.Run] must offer, in order of preference.
+func Protocols() []string { return []string{pki.DirectGRPC, "h2", "http/1.1"} }
+
+// Run serves until ctx ends. It adds TLS to the listener and closes it.
 func (a *API) Run(ctx context.Context, listener net.Listener, config *tls.Config) error {
-	base, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var background sync.WaitGroup
+	defer background.Wait()
+	base, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
+	stop := func() { cancelCalls(); a.direct.Stop() }
 	defer stop()
+	direct := alpn.NewQueue(listener.Addr())
+	background.Go(func() { _ = a.direct.Serve(direct) }) // Only stopping the server closes the queue.
 	server := &http.Server{
-		Handler:     a.handler,
-		TLSConfig:   config,
-		BaseContext: func(net.Listener) context.Context { return base },
-		// It bounds the TLS handshake, too. Bodies have no deadline: a snapshot may take long to upload.
-		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    64 << 10,
-		// A client that is gone without a word is found by its missing answer to a ping.
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: 250, SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
-		// What strangers send to an open port is not worth more than debug.
+		Handler: a.handler, TLSConfig: config, Protocols: new(http.Protocols),
+		TLSNextProto:      map[string]func(*http.Server, *tls.Conn, http.Handler){pki.DirectGRPC: serveDirect(direct)},
+		BaseContext:       func(net.Listener) context.Context { return base },
+		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaders,
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
+		// Anyone can cause these errors, so they must not fill the log.
 		ErrorLog: slog.NewLogLogger(a.config.Logger.Handler(), slog.LevelDebug),
 	}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
 	served := make(chan error, 1)
 	go func() { served <- server.ServeTLS(netutil.LimitListener(listener, MaxConnections), "", "") }()
 	select {
@@ -109,6 +129,7 @@ func (a *API) Run(ctx context.Context, listener net.Listener, config *tls.Config
 		return errs.New(errs.Internal, "cannot serve the API: %w", err)
 	case <-ctx.Done():
 	}
+	background.Go(a.direct.GracefulStop)
 	defer time.AfterFunc(drain, stop).Stop()
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()

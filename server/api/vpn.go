@@ -20,8 +20,8 @@ type vpnService struct {
 	*base
 }
 
-// keepalive is how often, in seconds, a device shows itself to its peers: less than NAT forgets in.
-const keepalive = 25
+// vpnKeepalive is how often, in seconds, a device shows itself to its peers: less than NAT forgets in.
+const vpnKeepalive = 25
 
 func (s *vpnService) ListVpns(ctx context.Context, req *provisionrv1.ListInfraRequest) (*provisionrv1.ListVpnsResponse, error) {
 	snapshot, err := s.read(ctx, req.Consistency)
@@ -89,7 +89,7 @@ func peerConfig(vpn *provisionrv1.Vpn, peer *provisionrv1.VpnPeer, nodes []*agen
 			}
 		}
 		fmt.Fprintf(&b, "\n# %s\n[Peer]\nPublicKey = %s\nEndpoint = %s\nAllowedIPs = %s\nPersistentKeepalive = %d\n",
-			n.GetName(), n.GetPublicKey(), n.GetEndpoint(), strings.Join(allowed, ", "), keepalive)
+			n.GetName(), n.GetPublicKey(), n.GetEndpoint(), strings.Join(allowed, ", "), vpnKeepalive)
 	}
 	return b.String()
 }

@@ -143,16 +143,15 @@ func (d *Door) certSession(chain []*x509.Certificate) (*Session, error) {
 	if id.Cluster != records.Cluster().GetId() {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate of %s: it is of another cluster", id)
 	}
-	serial := pki.Serial(chain[0])
-	if records.Revoked(serial, pki.CertFingerprint(chain[0])) {
-		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate %s of %s %q: it was revoked", serial, id.Kind, id.Name).
+	if records.Revoked(id.serial, id.fingerprint) {
+		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate %s of %s %q: it was revoked", id.serial, id.Kind, id.Name).
 			WithHint("an admin makes a new one with: provisionr user issue-cert")
 	}
-	s, err := holderSession(records, id, chain[0])
+	s, err := holderSession(records, id.ID, chain[0])
 	if err != nil {
 		return nil, err
 	}
-	s.Credential, s.Expires = "certificate "+serial, chain[0].NotAfter
+	s.Credential, s.Expires = "certificate "+id.serial, chain[0].NotAfter
 	return s, nil
 }
 

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -27,41 +29,51 @@ const (
 // without one. Everything else is answered here, before its body is read.
 func (d *Door) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var session *Session
-		var err error
+		ctx, err := r.Context(), error(nil)
 		if IsGRPC(r) && d.public[r.URL.Path] {
 			r.Body = http.MaxBytesReader(w, r.Body, maxPublic)
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(publicTimeout)) // HTTP/2 always supports it.
-			err = d.LimitAnonymous(r.RemoteAddr)
+			if err = d.LimitAnonymous(r.RemoteAddr); err != nil {
+				d.recordRejection(r, err)
+			}
 		} else {
-			session, err = d.Authenticate(r)
+			ctx, err = d.Admit(r)
 		}
-		if err != nil {
-			d.refuse(w, r, err)
-			return
+		if errs.Is(err, errs.Exhausted) {
+			w.Header().Set("Retry-After", "1")
 		}
-		next.ServeHTTP(w, r.WithContext(NewContext(r.Context(), session)))
+		switch {
+		case err == nil:
+			next.ServeHTTP(w, r.WithContext(ctx))
+		case IsGRPC(r):
+			writeGRPCError(w, err)
+		default:
+			WriteError(w, err)
+		}
 	})
 }
 
-// refuse answers a request that did not pass. Those over a rate limit are not logged, which bounds the cost of a flood.
-func (d *Door) refuse(w http.ResponseWriter, r *http.Request, err error) {
-	d.config.Rejected(errs.KindOf(err))
-	if errs.Is(err, errs.Exhausted) {
-		w.Header().Set("Retry-After", "1")
-	} else {
-		d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
-			slog.String("http_method", r.Method), slog.String("path", clip(r.URL.Path)),
-			slog.String("outcome", string(errs.KindOf(err))), slog.String("error", err.Error()))
-		d.config.Audit(&provisionrv1.AuditRecord{
-			Remote: r.RemoteAddr, Method: clip(r.URL.EscapedPath()), Target: strings.ToValidUTF8(clip(err.Error()), ""), Outcome: string(errs.KindOf(err)),
-		})
+// Admit authenticates a request and returns its context with the session added. A failure is counted, logged and audited.
+func (d *Door) Admit(r *http.Request) (context.Context, error) {
+	session, err := d.Authenticate(r)
+	if err != nil {
+		d.recordRejection(r, err)
 	}
-	if IsGRPC(r) {
-		WriteGRPCError(w, err)
-	} else {
-		WriteError(w, err)
+	return NewContext(r.Context(), session), err
+}
+
+// recordRejection only counts requests over a rate limit, which bounds the cost of a flood.
+func (d *Door) recordRejection(r *http.Request, err error) {
+	kind := errs.KindOf(err)
+	if d.config.Rejected(kind); kind == errs.Exhausted {
+		return
 	}
+	d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
+		slog.String("http_method", r.Method), slog.String("path", clip(r.URL.Path)),
+		slog.String("outcome", string(kind)), slog.String("error", err.Error()))
+	d.config.Audit(&provisionrv1.AuditRecord{
+		Remote: r.RemoteAddr, Method: clip(r.URL.EscapedPath()), Target: clip(err.Error()), Outcome: string(kind),
+	})
 }
 
 // IsGRPC reports whether a request is a gRPC call.
@@ -111,9 +123,9 @@ func WriteError(w http.ResponseWriter, err error) {
 	_ = json.NewEncoder(w).Encode(b)
 }
 
-// WriteGRPCError answers a gRPC call that failed before it began: a response of trailers only
+// writeGRPCError answers a gRPC call that failed before it began: a response of trailers only
 // (gRPC over HTTP/2, section Responses).
-func WriteGRPCError(w http.ResponseWriter, err error) {
+func writeGRPCError(w http.ResponseWriter, err error) {
 	s := status.Convert(err)
 	h := w.Header()
 	h.Set("Content-Type", "application/grpc")
@@ -139,4 +151,4 @@ func percentEncode(s string) string {
 }
 
 // clip bounds what a stranger can write into the log.
-func clip(s string) string { return s[:min(len(s), 128)] }
+func clip(s string) string { return text.Head(s, 128) }

@@ -18,13 +18,19 @@ type verifiedChains struct {
 	mu     sync.Mutex
 	second int64
 	roots  []*x509.Certificate
-	ids    map[*x509.Certificate]pki.ID
+	ids    map[*x509.Certificate]identity
 }
 
-func (v *verifiedChains) verify(chain, roots []*x509.Certificate, now time.Time) (pki.ID, error) {
+// identity is a certificate's holder, and the two names by which it can be revoked.
+type identity struct {
+	pki.ID
+	serial, fingerprint string
+}
+
+func (v *verifiedChains) verify(chain, roots []*x509.Certificate, now time.Time) (identity, error) {
 	v.mu.Lock()
 	if v.ids == nil || v.second != now.Unix() || !slices.Equal(v.roots, roots) {
-		v.second, v.roots, v.ids = now.Unix(), slices.Clone(roots), map[*x509.Certificate]pki.ID{}
+		v.second, v.roots, v.ids = now.Unix(), slices.Clone(roots), map[*x509.Certificate]identity{}
 	}
 	ids := v.ids
 	id, known := ids[chain[0]]
@@ -32,7 +38,8 @@ func (v *verifiedChains) verify(chain, roots []*x509.Certificate, now time.Time)
 	if known {
 		return id, nil
 	}
-	id, err := pki.Verify(chain, roots, now, x509.ExtKeyUsageClientAuth)
+	holder, err := pki.Verify(chain, roots, now, x509.ExtKeyUsageClientAuth)
+	id = identity{holder, pki.Serial(chain[0]), pki.CertFingerprint(chain[0])}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err == nil && len(ids) < maxVerified {

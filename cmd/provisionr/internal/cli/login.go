@@ -64,6 +64,7 @@ func (f loginFlags) run(ctx context.Context, o *options) error {
 		return err
 	}
 	used := *saved
+	used.Token = "" // The previous session may have expired, and signing in needs none.
 	if len(o.servers) > 0 {
 		used.Servers = o.servers
 	}

@@ -1,0 +1,65 @@
+package api
+
+import (
+	"context"
+	"crypto/tls"
+	"net/http"
+	"net/url"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+
+	"github.com/provisionr/provisionr/server/alpn"
+)
+
+// directOptions configure the server of [pki.DirectGRPC] connections, with the same bounds as the HTTP server. It uses gRPC's own
+// HTTP/2 transport, which needs far fewer goroutines and writes per call. See docs/adr/0014-direct-grpc.md.
+func (a *API) directOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.Creds(alpn.Credentials()), grpc.InTapHandle(a.admitDirect),
+		grpc.ConnectionTimeout(headerTimeout), grpc.MaxHeaderListSize(maxHeaders), grpc.MaxConcurrentStreams(maxStreams),
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout, Time: pingAfter, Timeout: pingTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingAfter / 6, PermitWithoutStream: true}),
+		// With dynamic windows, gRPC measures the connection with a ping after almost every request.
+		grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(window),
+		// Workers keep their grown stacks. Calls beyond their number get a new goroutine.
+		grpc.NumStreamWorkers(maxStreams),
+	}
+}
+
+// admitDirect authenticates a call before its body is read, as the HTTP request that it is.
+func (a *API) admitDirect(ctx context.Context, call *tap.Info) (context.Context, error) {
+	from, _ := peer.FromContext(ctx)
+	r := (&http.Request{
+		Method: http.MethodPost, URL: &url.URL{Path: call.FullMethodName}, Header: http.Header{},
+		RemoteAddr: from.Addr.String(), TLS: new(from.AuthInfo.(credentials.TLSInfo).State),
+	}).WithContext(ctx)
+	for name, values := range call.Header {
+		r.Header[http.CanonicalHeaderKey(name)] = values
+	}
+	return a.config.Door.Admit(a.withRequestContext(r))
+}
+
+// serveDirect returns a handler for http.Server.TLSNextProto. The HTTP server closes a connection when its handler returns.
+func serveDirect(queue *alpn.Queue) func(*http.Server, *tls.Conn, http.Handler) {
+	return func(_ *http.Server, conn *tls.Conn, _ http.Handler) {
+		released := make(chan struct{})
+		queue.Put(borrowedConn{conn, sync.OnceFunc(func() { close(released) })})
+		<-released
+	}
+}
+
+// borrowedConn is a connection whose owner closes it on release.
+type borrowedConn struct {
+	*tls.Conn
+	release func()
+}
+
+func (c borrowedConn) Close() error {
+	c.release()
+	return nil
+}
