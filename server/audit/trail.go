@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -10,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/auditchain"
@@ -37,9 +37,10 @@ type Trail struct {
 	days        int
 	log         *slog.Logger
 
-	mu    sync.Mutex
-	today string
-	file  *os.File
+	mu     sync.Mutex
+	today  string
+	file   *os.File
+	buffer bytes.Buffer
 	// head is the hash of the last record, while file is open.
 	head string
 	// used is the number of bytes written today, by caller name.
@@ -84,17 +85,17 @@ func (t *Trail) write(r *provisionrv1.AuditRecord) error {
 
 func (t *Trail) writeLine(r *provisionrv1.AuditRecord) error {
 	r.Previous = t.head
-	line, err := protojson.Marshal(r)
+	line, err := t.encode(r)
 	if err != nil {
 		return err
 	}
-	n, err := t.file.Write(append(line, '\n'))
+	n, err := t.file.Write(line)
 	t.used[r.GetCaller().GetName()] += n
 	if err != nil {
 		// Reopening terminates the partial line.
 		return errors.Join(err, t.closeFile())
 	}
-	t.head = auditchain.Hash(line)
+	t.head = auditchain.Hash(line[:len(line)-1])
 	return nil
 }
 
