@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"os"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
@@ -10,59 +11,68 @@ import (
 	"github.com/provisionr/provisionr/server"
 )
 
-// What a start, a restore or many new names leave behind is several times what stays, and the runtime keeps it for a next time
-// that seldom comes. So when more was allocated than is alive, and then hardly anything, the rest is collected and given back
-// to the system. A server that is busy is left alone, and the collector's own pace as it is: once this is given back, less room
-// to grow saves nothing, and changes would wait for the collector more often.
+// The server tunes the garbage collector in two ways. While it allocates fast, a small heap gets room to grow, because it would
+// otherwise be collected dozens of times a second. When it is quiet again, it returns the garbage of a start, a restore or a burst
+// to the system: that is several times the live heap, and the runtime would keep it.
 const (
-	// look is how often is looked; calm is how many octets are allocated in between while little goes on.
-	look, calm = time.Second, 512 << 10
-	// least is how many octets are worth it; pause is the least time between two times.
-	least, pause = 16 << 20, time.Minute
+	// quietBytes and busyBytes are allocations per second.
+	quietBytes, busyBytes = 512 << 10, 16 << 20
+	// For busyFor after a busy second, the heap may grow by busyHeadroom bytes between collections. maxGOGC bounds the excess when
+	// the live heap grows between two samples.
+	busyFor, busyHeadroom, maxGOGC = 10 * time.Second, 128 << 20, 500
+	// Memory is returned after at least minGarbage bytes were allocated, and at most once per releaseInterval.
+	minGarbage, releaseInterval = 16 << 20, time.Minute
 )
 
-// serve runs a member until ctx ends, and gives the memory back that it does not need.
+// serve runs a server until ctx ends.
 func serve(ctx context.Context, c server.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	group.Go(func() { giveBack(ctx) })
+	group.Go(func() { tuneMemory(ctx) })
 	return server.Run(ctx, c)
 }
 
-// giveBack gives memory back whenever it is worth it, until ctx ends.
-func giveBack(ctx context.Context) {
-	tick := time.NewTicker(look)
-	defer tick.Stop()
-	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
-	var r residue
-	for {
+// tuneMemory samples the heap once a second until ctx ends. It respects a GOGC in the environment.
+func tuneMemory(ctx context.Context) {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/gogc:percent"}}
+	var history heapHistory
+	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-tick.C:
+		case now := <-tick:
 			metrics.Read(samples)
-			if r.worth(now, samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
+			percent, release := history.sample(now, samples[0].Value.Uint64(), samples[1].Value.Uint64())
+			if percent != samples[2].Value.Uint64() && os.Getenv("GOGC") == "" {
+				debug.SetGCPercent(int(percent))
+			}
+			if release {
 				debug.FreeOSMemory()
 			}
 		}
 	}
 }
 
-// residue tracks the allocation total at the last check and at the last release of memory.
-type residue struct {
-	looked, given uint64
-	at            time.Time
+// heapHistory has the allocation total at the last sample and at the last release of memory.
+type heapHistory struct {
+	atSample, atRelease uint64
+	busy, released      time.Time
 }
 
-// worth reports whether to give memory back now, of the octets allocated since the start and those alive.
-func (r *residue) worth(now time.Time, allocated, alive uint64) bool {
-	quiet := allocated-r.looked <= calm
-	r.looked = allocated
-	if !quiet || allocated-r.given < max(least, alive) || now.Sub(r.at) < pause {
-		return false
+// sample takes the bytes allocated since the start and those that are live. It returns the GOGC to use, and whether to release memory.
+func (h *heapHistory) sample(now time.Time, allocated, live uint64) (percent uint64, release bool) {
+	rate := allocated - h.atSample
+	h.atSample, percent = allocated, 100
+	if rate >= busyBytes {
+		h.busy = now
 	}
-	r.given, r.at = allocated, now
-	return true
+	if now.Sub(h.busy) < busyFor {
+		percent = min(max(percent, 100*busyHeadroom/max(live, 1)), maxGOGC)
+	}
+	if release = rate <= quietBytes && allocated-h.atRelease >= max(minGarbage, live) && now.Sub(h.released) >= releaseInterval; release {
+		h.atRelease, h.released = allocated, now
+	}
+	return percent, release
 }

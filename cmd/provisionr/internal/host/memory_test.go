@@ -5,10 +5,9 @@ import (
 	"time"
 )
 
-// TestResidue: memory is given back once much was allocated and then little, and not again soon.
-func TestResidue(t *testing.T) {
+func TestMemoryIsReleasedAfterABurst(t *testing.T) {
 	const mib = 1 << 20
-	var r residue
+	var h heapHistory
 	now := time.Unix(0, 0)
 	for i, step := range []struct {
 		after            time.Duration
@@ -19,17 +18,38 @@ func TestResidue(t *testing.T) {
 		{time.Second, 10 * mib, 4 * mib, false},   // of which too little is left
 		{time.Second, 100 * mib, 40 * mib, false}, // names, still coming
 		{time.Second, 101 * mib, 40 * mib, false},
-		{time.Second, 101*mib + calm, 40 * mib, true},
-		{time.Second, 101*mib + calm, 40 * mib, false},
+		{time.Second, 101*mib + quietBytes, 40 * mib, true},
+		{time.Second, 101*mib + quietBytes, 40 * mib, false},
 		{time.Second, 300 * mib, 40 * mib, false},
-		{time.Second, 300 * mib, 40 * mib, false}, // too soon
-		{pause, 300 * mib, 300 * mib, false},      // most of it is alive
+		{time.Second, 300 * mib, 40 * mib, false},      // too soon
+		{releaseInterval, 300 * mib, 300 * mib, false}, // most of it is alive
 		{time.Second, 300 * mib, 40 * mib, true},
-		{pause, 300*mib + calm, 40 * mib, false}, // nothing happens
+		{releaseInterval, 300*mib + quietBytes, 40 * mib, false}, // nothing happens
 	} {
 		now = now.Add(step.after)
-		if got := r.worth(now, step.allocated, step.alive); got != step.want {
+		if _, got := h.sample(now, step.allocated, step.alive); got != step.want {
 			t.Errorf("step %d: %v", i, got)
+		}
+	}
+}
+
+func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
+	var h heapHistory
+	now, total := time.Unix(0, 0), uint64(0)
+	for i, step := range []struct {
+		after                 time.Duration
+		allocated, live, want uint64
+	}{
+		{time.Second, busyBytes - 1, 32 << 20, 100},
+		{time.Second, busyBytes, 32 << 20, 400},
+		{time.Second, busyBytes, 0, maxGOGC},
+		{time.Second, busyBytes, 1 << 30, 100},
+		{time.Second, 0, 32 << 20, 400},
+		{busyFor, 0, 32 << 20, 100},
+	} {
+		now, total = now.Add(step.after), total+step.allocated
+		if got, _ := h.sample(now, total, step.live); got != step.want {
+			t.Errorf("step %d: GOGC is %d, want %d", i, got, step.want)
 		}
 	}
 }
