@@ -50,6 +50,8 @@ type Config struct {
 	CommitInterval time.Duration
 	// SnapshotThreshold is after how many log entries a snapshot is taken; as many are kept behind it. Default: 8192.
 	SnapshotThreshold uint64
+	// SnapshotBytes is the same threshold for the size of the entries. Default: 128 MiB.
+	SnapshotBytes uint64
 	// SnapshotInterval is how often the threshold is checked. Default: 60s.
 	SnapshotInterval time.Duration
 	// MinFree is how many bytes of the disk are kept free: below it writes are refused. Default: 16 MiB.
@@ -78,6 +80,7 @@ func (c *Config) check() error {
 	setDefault(&c.LeaseTimeout, 500*time.Millisecond)
 	setDefault(&c.CommitInterval, commitTimeout)
 	setDefault(&c.SnapshotThreshold, 8192)
+	setDefault(&c.SnapshotBytes, 128<<20)
 	setDefault(&c.SnapshotInterval, time.Minute)
 	setDefault(&c.MinFree, minFree)
 	return nil

@@ -22,6 +22,9 @@ type progress struct {
 func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	number, heartbeat := r.sent.Add(1), req.PrevLogEntry == 0 && len(req.Entries) == 0
 	err := r.NetworkTransport.AppendEntries(id, to, req, resp)
+	if err == nil && !heartbeat {
+		err = r.synced()
+	}
 	switch {
 	case err != nil && !heartbeat:
 		// Each failure doubles Raft's pause, up to 10 s, which a follower that is back would have to sit out. So an outage counts as

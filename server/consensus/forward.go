@@ -12,24 +12,22 @@ import (
 )
 
 // forward sends a batch of requests to the leader in one call. Retrying is left to each request's caller.
-func (n *Node) forward(requests []*raftlogv1.Request) pending {
-	return func() ([]fsm.Result, error) {
-		ctx, cancel := context.WithTimeout(n.ctx, writeTimeout)
-		defer cancel()
-		return callLeader(ctx, n,
-			func(ctx context.Context) ([]fsm.Result, error) { return n.proposer.submit(ctx, requests) },
-			func(ctx context.Context, leader memberv1.MemberServiceClient) ([]fsm.Result, error) {
-				resp, err := leader.Propose(ctx, &memberv1.ProposeRequest{Requests: requests})
-				if err != nil {
-					return nil, err
-				}
-				if len(resp.GetResults()) != len(requests) {
-					return nil, errs.New(errs.Internal, "the leader answered %d results for %d requests", len(resp.GetResults()), len(requests))
-				}
-				n.transport.noteCommit(resp.GetCommitted())
-				return resultsFrom(resp.GetResults()), nil
-			})
-	}
+func (n *Node) forward(requests []*raftlogv1.Request) ([]fsm.Result, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, writeTimeout)
+	defer cancel()
+	return callLeader(ctx, n,
+		func(ctx context.Context) ([]fsm.Result, error) { return n.proposer.submit(ctx, requests) },
+		func(ctx context.Context, leader memberv1.MemberServiceClient) ([]fsm.Result, error) {
+			resp, err := leader.Propose(ctx, &memberv1.ProposeRequest{Requests: requests})
+			if err != nil {
+				return nil, err
+			}
+			if len(resp.GetResults()) != len(requests) {
+				return nil, errs.New(errs.Internal, "the leader answered %d results for %d requests", len(resp.GetResults()), len(requests))
+			}
+			n.transport.noteCommit(resp.GetCommitted())
+			return resultsFrom(resp.GetResults()), nil
+		})
 }
 
 // readRound is one request for the leader's read index, shared by all readers that arrived before it was sent.

@@ -94,17 +94,26 @@ func (j *journal) fits(record []byte) bool { return j.end+recordSize(len(record)
 
 // append makes a record durable. After an error, nothing fits until the next reset.
 func (j *journal) append(record []byte) error {
+	sync, err := j.write(record)
+	if err != nil {
+		return err
+	}
+	return sync()
+}
+
+// write is the first half of append, and returns the second.
+func (j *journal) write(record []byte) (sync func() error, err error) {
 	offset, buffer := j.end, make([]byte, recordSize(len(record)))
 	fillSectors(buffer, recordID{j.generation, offset, len(record)}, record)
 	j.end = journalSize
-	if _, err := j.file.WriteAt(buffer, int64(offset)); err != nil {
+	_, err = j.file.WriteAt(buffer, int64(offset))
+	return func() error {
+		err := unix.Fdatasync(int(j.file.Fd()))
+		if err == nil {
+			j.end = offset + len(buffer)
+		}
 		return err
-	}
-	if err := unix.Fdatasync(int(j.file.Fd())); err != nil {
-		return err
-	}
-	j.end = offset + len(buffer)
-	return nil
+	}, err
 }
 
 // reset discards all records durably.

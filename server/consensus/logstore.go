@@ -7,19 +7,14 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-const (
-	// journalLevel is the feature level of the first release that reads the journal.
-	journalLevel = 5
-	// journalAfter is the log index at which a member takes its first snapshot, in order to start using the journal.
-	journalAfter = 1024
-)
+// journalLevel is the feature level of the first release that reads the journal.
+const journalLevel = 5
 
 // logStore is the Raft log: a bolt file, and a journal for the newest entries. These move to bolt when the journal is full, before
 // anything is deleted, and when the store is closed or opened. See docs/adr/0001-raft-log-store.md.
@@ -32,6 +27,9 @@ type logStore struct {
 	snapshotLevel atomic.Uint32
 	// recent are the consecutive entries that only the journal has.
 	recent atomic.Pointer[[]*raft.Log]
+
+	// overlap is the leader's sync that runs beside replication.
+	overlap overlap
 
 	// mu serialises writes.
 	mu sync.Mutex
@@ -84,10 +82,13 @@ func (l *logStore) removeJournal() error {
 
 func (l *logStore) usesJournal() bool { return l.snapshotLevel.Load() >= journalLevel }
 
-// StoreLogs appends consecutive entries durably.
+// StoreLogs appends consecutive entries durably, except as described at [overlap].
 func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if err := l.overlap.wait(); err != nil {
+		return err
+	}
 	recent := *l.recent.Load()
 	if gap := len(recent) > 0 && entries[0].Index != recent[len(recent)-1].Index+1; gap || !l.usesJournal() {
 		return l.storeInBolt(entries)
@@ -104,7 +105,11 @@ func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 	if !l.journal.fits(record) {
 		return l.storeInBolt(entries)
 	}
-	if err := l.journal.append(record); err != nil {
+	sync, err := l.journal.write(record)
+	if err != nil {
+		return err
+	}
+	if err := l.overlap.run(entries, sync); err != nil {
 		return err
 	}
 	l.recent.Store(new(append(recent, entries...)))
@@ -121,8 +126,8 @@ func (l *logStore) storeInBolt(entries []*raft.Log) error {
 
 // checkpoint moves the journal's entries to bolt.
 func (l *logStore) checkpoint() error {
-	if l.journal == nil {
-		return nil
+	if err := l.overlap.wait(); err != nil || l.journal == nil {
+		return err
 	}
 	if recent := *l.recent.Load(); len(recent) > 0 {
 		if err := l.bolt.StoreLogs(recent); err != nil {
@@ -180,20 +185,4 @@ func (l *logStore) Close() (err error) {
 		}
 	}
 	return errors.Join(err, l.bolt.Close())
-}
-
-// snapshotForJournal takes the snapshot that lets the log use its journal, long before Raft would. It returns when that is done or
-// the node closes.
-func (n *Node) snapshotForJournal() {
-	for pause := time.Second; !n.storage.logs.usesJournal(); {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-		if s := n.config.Store.Read(); s.FeatureLevel() >= journalLevel && s.Version().GetIndex() >= journalAfter {
-			_ = n.await(n.ctx, n.raft.Load().Snapshot()) // Raft logs a failure.
-			pause = n.config.SnapshotInterval
-		}
-	}
 }

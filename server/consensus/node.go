@@ -25,6 +25,8 @@ type Node struct {
 	leading   *leading
 	restoring atomic.Bool
 	restores  atomic.Uint64
+	// appliedBytes is the size of the entries applied since the log was last compacted by size.
+	appliedBytes atomic.Uint64
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 
@@ -71,7 +73,9 @@ func (n *Node) start() error {
 		// follower and Shutdown then hang for ever.
 		MaxRPCsInFlight: 1,
 	})
-	n.transport = newRelay(network, n.leads)
+	overlap := &n.storage.logs.overlap
+	overlap.allowed, overlap.fatal = n.needsFollowers, n.stop
+	n.transport = newRelay(network, n.leads, overlap.wait)
 	notify := make(chan bool)
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.Name)
@@ -88,7 +92,7 @@ func (n *Node) start() error {
 	n.reads, n.verifiedReads = make(readRounds), make(readRounds)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
-	r, err := raft.NewRaft(conf, raftFSM{c.FSM, &n.restores, &n.storage.logs.snapshotLevel}, n.storage.cache, n.storage.votes, n.storage.snapshots, n.transport)
+	r, err := raft.NewRaft(conf, raftFSM{c.FSM, &n.restores, &n.appliedBytes, &n.storage.logs.snapshotLevel}, n.storage.cache, n.storage.votes, n.storage.snapshots, n.transport)
 	if err != nil {
 		_ = n.transport.Close()
 		if stopped := c.FSM.Stopped(); stopped != nil {
@@ -115,7 +119,7 @@ func (n *Node) start() error {
 	n.background.Go(func() { n.serveReads(n.verifiedReads, true) })
 	n.background.Go(n.detectLeaderCrash)
 	n.background.Go(n.manageVotes)
-	n.background.Go(n.snapshotForJournal)
+	n.background.Go(n.snapshotEarly)
 	n.electSelfIfAlone()
 	return nil
 }

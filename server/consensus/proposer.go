@@ -21,8 +21,6 @@ const (
 	maxBatchBytes = 1 << 20
 	// maxRequestBytes bounds one request. What is larger is refused.
 	maxRequestBytes = 8 << 20
-	// maxInFlight entries are on their way at once; requests that arrive meanwhile fill the next entry.
-	maxInFlight = 4
 	// maxQueued proposals and maxQueuedBytes wait for an entry; more are refused with Exhausted.
 	maxQueued      = 8192
 	maxQueuedBytes = 64 << 20
@@ -43,20 +41,22 @@ type outcome struct {
 	err     error
 }
 
-// pending waits for the results of a batch that is under way.
-type pending func() ([]fsm.Result, error)
+// sender commits one batch.
+type sender func([]*raftlogv1.Request) ([]fsm.Result, error)
 
-// proposer collects the requests of concurrent callers into batches.
+// proposer collects the requests of concurrent callers into batches and sends one batch at a time. A log entry costs as much as about
+// ten requests, and Raft sends a follower one message at a time, so more batches in flight would lower the throughput.
 type proposer struct {
 	node   *Node
-	send   func([]*raftlogv1.Request) pending
+	send   sender
 	queue  chan *proposal
 	queued atomic.Int64
-	slots  chan struct{}
+	// busy holds a token while a batch is in flight or the proposer is on hold.
+	busy chan struct{}
 }
 
-func newProposer(n *Node, send func([]*raftlogv1.Request) pending) *proposer {
-	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), slots: make(chan struct{}, maxInFlight)}
+func newProposer(n *Node, send sender) *proposer {
+	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: make(chan struct{}, 1)}
 }
 
 // submit commits the requests and returns their results. Its error is Raft's, or of a kind.
@@ -89,7 +89,7 @@ func errBusy() *errs.Error {
 	return errs.New(errs.Exhausted, "the leader has too many writes waiting").WithHint("try again later, or with fewer writes at once")
 }
 
-// run fills entries until the node closes. While all slots are taken the queue fills, so entries grow with the load.
+// run sends batches until the node closes. The queue fills while one is in flight, so batches grow with the load.
 func (p *proposer) run() {
 	var next *proposal
 	for {
@@ -100,22 +100,19 @@ func (p *proposer) run() {
 			case next = <-p.queue:
 			}
 		}
-		select {
-		case <-p.node.ctx.Done():
+		release, err := p.hold(p.node.ctx)
+		if err != nil {
 			return
-		case p.slots <- struct{}{}:
 		}
 		var batch []*proposal
-		batch, next = p.fill(next)
-		if len(batch) == 0 {
-			<-p.slots
-			continue
+		if batch, next = p.fill(next); len(batch) > 0 {
+			p.commit(batch)
 		}
-		p.commit(batch)
+		release()
 	}
 }
 
-// fill takes proposals for one entry, beginning with one; the one that did not fit any more comes next.
+// fill returns a batch that starts with the given proposal, and the first proposal that did not fit. Cancelled ones are dropped.
 func (p *proposer) fill(one *proposal) (batch []*proposal, next *proposal) {
 	requests, size := 0, 0
 	for one != nil {
@@ -135,72 +132,25 @@ func (p *proposer) fill(one *proposal) (batch []*proposal, next *proposal) {
 	return batch, nil
 }
 
-// hold waits until whatever this member proposed is applied or refused, and has all else wait until it is released.
+// hold waits for the batch in flight, and keeps further ones back until release is called.
 func (p *proposer) hold(ctx context.Context) (release func(), err error) {
-	held := 0
-	release = func() {
-		for range held {
-			<-p.slots
-		}
+	select {
+	case p.busy <- struct{}{}:
+		return func() { <-p.busy }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-p.node.ctx.Done():
+		return nil, raft.ErrRaftShutdown
 	}
-	for ; held < cap(p.slots); held++ {
-		select {
-		case p.slots <- struct{}{}:
-			continue
-		case <-ctx.Done():
-			err = ctx.Err()
-		case <-p.node.ctx.Done():
-			err = raft.ErrRaftShutdown
-		}
-		release()
-		return nil, err
-	}
-	return release, nil
 }
 
+// commit sends a batch and gives each proposal its results.
 func (p *proposer) commit(batch []*proposal) {
 	var requests []*raftlogv1.Request
 	for _, b := range batch {
 		requests = append(requests, b.requests...)
 	}
-	wait := p.send(requests)
-	p.node.background.Go(func() {
-		results, err := wait()
-		<-p.slots
-		answer(batch, results, err)
-	})
-}
-
-func failedWith(err error) pending { return func() ([]fsm.Result, error) { return nil, err } }
-
-// appendEntry puts requests into the log as one entry, if this member leads.
-func (n *Node) appendEntry(requests []*raftlogv1.Request) pending {
-	// A leader whose write fails steps down. The only voter must not, or reads would fail too.
-	if full := n.storage.logs.full(); full != nil && n.alone() {
-		return failedWith(storageError{full})
-	}
-	data, err := proto.Marshal(&raftlogv1.Entry{Requests: requests})
-	if err != nil {
-		return failedWith(errs.New(errs.Invalid, "cannot encode the request: %w", err))
-	}
-	future := n.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: seal(data)}, enqueueTimeout)
-	return func() ([]fsm.Result, error) {
-		if err := n.await(n.ctx, future); err != nil {
-			// Raft's log cache passes on only the text of a storage error.
-			if failed := n.storage.logs.failed.Load(); failed != nil && !elsewhere(err) {
-				err = storageError{failed}
-			}
-			return nil, err
-		}
-		results, _ := future.Response().([]fsm.Result)
-		if len(results) != len(requests) {
-			return nil, raft.ErrRaftShutdown // The FSM has stopped; another leader will answer.
-		}
-		return results, nil
-	}
-}
-
-func answer(batch []*proposal, results []fsm.Result, err error) {
+	results, err := p.send(requests)
 	for _, b := range batch {
 		if err != nil {
 			b.done <- outcome{err: err}
@@ -209,6 +159,31 @@ func answer(batch []*proposal, results []fsm.Result, err error) {
 		b.done <- outcome{results: results[:len(b.requests):len(b.requests)]}
 		results = results[len(b.requests):]
 	}
+}
+
+// appendEntry puts requests into the log as one entry, if this member leads.
+func (n *Node) appendEntry(requests []*raftlogv1.Request) ([]fsm.Result, error) {
+	// A leader whose write fails steps down. The only voter must not, or reads would fail too.
+	if full := n.storage.logs.full(); full != nil && n.alone() {
+		return nil, storageError{full}
+	}
+	data, err := proto.Marshal(&raftlogv1.Entry{Requests: requests})
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot encode the request: %w", err)
+	}
+	future := n.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: seal(data)}, enqueueTimeout)
+	if err := n.await(n.ctx, future); err != nil {
+		// Raft's log cache passes on only the text of a storage error.
+		if failed := n.storage.logs.failed.Load(); failed != nil && !elsewhere(err) {
+			err = storageError{failed}
+		}
+		return nil, err
+	}
+	results, _ := future.Response().([]fsm.Result)
+	if len(results) != len(requests) {
+		return nil, raft.ErrRaftShutdown // The FSM has stopped; another leader will answer.
+	}
+	return results, nil
 }
 
 // checkRequests refuses what must not get into the log: it could stop members.

@@ -14,8 +14,8 @@ import (
 // raftFSM is the FSM as Raft calls it.
 type raftFSM struct {
 	fsm *fsm.FSM
-	// restores counts the snapshots that replaced the state.
-	restores *atomic.Uint64
+	// restores counts the snapshots that replaced the state, and appliedBytes the data of entries.
+	restores, appliedBytes *atomic.Uint64
 	// snapshotLevel is set to the feature level of each snapshot that is on disk.
 	snapshotLevel *atomic.Uint32
 }
@@ -27,6 +27,7 @@ func (f raftFSM) Apply(entry *raft.Log) any {
 			WithHint("remove this member from the cluster, delete its data directory and let it join again"))
 		return []fsm.Result(nil)
 	}
+	f.appliedBytes.Add(uint64(len(entry.Data)))
 	return f.fsm.Apply(entry.Index, entry.Data)
 }
 

@@ -21,6 +21,8 @@ type relay struct {
 	commits chan *memberv1.LogPosition
 	// leads reports whether this member is the leader of a follower in a term.
 	leads func(follower raft.ServerID, term uint64) bool
+	// synced waits until the local log is durable: see [overlap].
+	synced func() error
 
 	// sent numbers the outgoing AppendEntries requests.
 	sent     atomic.Uint64
@@ -28,10 +30,10 @@ type relay struct {
 	accepted map[raft.ServerID]progress
 }
 
-func newRelay(network *raft.NetworkTransport, leads func(follower raft.ServerID, term uint64) bool) *relay {
+func newRelay(network *raft.NetworkTransport, leads func(follower raft.ServerID, term uint64) bool, synced func() error) *relay {
 	return &relay{
 		NetworkTransport: network, inbox: make(chan raft.RPC), commits: make(chan *memberv1.LogPosition, maxCommitNotices),
-		accepted: map[raft.ServerID]progress{}, leads: leads,
+		accepted: map[raft.ServerID]progress{}, leads: leads, synced: synced,
 	}
 }
 
@@ -87,6 +89,10 @@ func (r *relay) inject(ctx context.Context, request any) {
 }
 
 func (r *relay) deliver(ctx context.Context, rpc raft.RPC) {
+	if err := r.synced(); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
 	select {
 	case r.inbox <- rpc:
 	case <-ctx.Done():

@@ -11,7 +11,7 @@ import (
 
 func TestCommitNoticeFollowsItsEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, incoming := newRelay(nil, nil), make(chan raft.RPC)
+		r, incoming := newRelay(nil, nil, new(overlap).wait), make(chan raft.RPC)
 		go r.run(t.Context(), incoming)
 		r.noteCommit(&memberv1.LogPosition{Index: 7, Term: 3})
 		synctest.Wait()

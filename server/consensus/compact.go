@@ -1,0 +1,48 @@
+package consensus
+
+import (
+	"errors"
+	"time"
+)
+
+const (
+	// journalAfter is the log index at which a member takes its first snapshot, in order to start using the journal.
+	journalAfter = 1024
+	// snapshotChecks is how often per Config.SnapshotInterval a member checks whether it needs an early snapshot.
+	snapshotChecks = 60
+)
+
+// snapshotEarly takes the snapshots that Raft, which only counts entries, would take too late: the one that lets the log use its
+// journal, and one for every Config.SnapshotBytes. It runs until the node closes.
+func (n *Node) snapshotEarly() {
+	previous := n.config.Store.Read().Version().GetIndex()
+	for err := error(nil); ; {
+		pause := n.config.SnapshotInterval / snapshotChecks
+		if err != nil { // Raft has logged it.
+			pause, err = n.config.SnapshotInterval, nil
+		}
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		s := n.config.Store.Read()
+		switch index := s.Version().GetIndex(); {
+		case n.appliedBytes.Load() >= n.config.SnapshotBytes:
+			n.appliedBytes.Store(0)
+			// The entries since the previous time stay for followers that lag.
+			err, previous = n.snapshot(min(index-previous, n.config.SnapshotThreshold)), index
+		case !n.storage.logs.usesJournal() && s.FeatureLevel() >= journalLevel && index >= journalAfter:
+			err = n.snapshot(n.config.SnapshotThreshold)
+		}
+	}
+}
+
+// snapshot saves the state and deletes all but the given number of log entries.
+func (n *Node) snapshot(keep uint64) error {
+	r := n.raft.Load()
+	usual := r.ReloadableConfig()
+	c := usual
+	c.TrailingLogs = keep
+	return errors.Join(r.ReloadConfig(c), r.Snapshot().Error(), r.ReloadConfig(usual))
+}

@@ -1,0 +1,58 @@
+package consensus
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// overlap lets a leader sync an entry while the followers sync theirs (Raft dissertation, section 10.2.1). Raft counts the entry as
+// durable at once, so everything that could act on that must call wait first:
+//   - returning a follower's response, without which the entry cannot be committed;
+//   - delivering another leader's request, whose response could vouch for the entry;
+//   - any other write to the log, including a configuration that leaves the leader as the only voter.
+type overlap struct {
+	// allowed reports whether this member leads and cannot commit alone. If it is nil, no sync is overlapped.
+	allowed func() bool
+	// fatal stops the member when an overlapped sync fails, because Raft cannot take the entry back.
+	fatal  func(error)
+	latest atomic.Pointer[backgroundSync]
+}
+
+type backgroundSync struct {
+	done chan struct{}
+	err  error
+}
+
+// run calls the sync of new entries, in the background if that is safe.
+func (o *overlap) run(entries []*raft.Log, sync func() error) error {
+	if o.allowed == nil || !o.allowed() || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
+		return sync()
+	}
+	s := &backgroundSync{done: make(chan struct{})}
+	o.latest.Store(s)
+	go func() {
+		defer close(s.done)
+		if err := sync(); err != nil {
+			s.err = diskError("sync the Raft log", err)
+			o.fatal(s.err)
+		}
+	}()
+	return nil
+}
+
+// wait returns when all entries that were stored before the call are durable. Once a sync has failed, it always fails.
+func (o *overlap) wait() error {
+	s := o.latest.Load()
+	if s == nil {
+		return nil
+	}
+	<-s.done
+	return s.err
+}
+
+func (n *Node) needsFollowers() bool {
+	r := n.raft.Load()
+	return r != nil && r.State() == raft.Leader && !n.alone()
+}
