@@ -35,10 +35,15 @@ var value = []byte(strings.Repeat("v", 256))
 
 // system is a replicated store under measurement.
 type system interface {
+	writable
 	// leader waits until all members are healthy.
 	leader() *node
 	follower(leader *node) *node
 	start(n *node, flags ...string)
+}
+
+// writable is what accepts the benchmark's writes.
+type writable interface {
 	dial(n *node) *grpc.ClientConn
 	put(ctx context.Context, conn *grpc.ClientConn, key string) error
 }
@@ -59,7 +64,7 @@ func millisecondsSince(t time.Time) float64 { return time.Since(t).Seconds() * 1
 
 // writeDuring runs writers, each with its own key and one write in flight, until an action returns. A failed write fails the
 // benchmark. It returns the writes per second and the latencies in milliseconds.
-func writeDuring(b *testing.B, s system, n *node, writers int, action func()) (rate float64, latencies []float64) {
+func writeDuring(b *testing.B, s writable, n *node, writers int, action func()) (rate float64, latencies []float64) {
 	var conns []*grpc.ClientConn
 	for len(conns)*writersPerConn < writers {
 		conn := s.dial(n)
@@ -113,9 +118,15 @@ func (t *throughput) measure(b *testing.B, s system, n *node, writers int) {
 func (t *throughput) rate() float64 { return quantile(t.rates, 0.5) }
 func (t *throughput) p99() float64  { return quantile(t.p99s, 0.5) }
 
-// BenchmarkWrites alternates between the systems, so that other load on the host affects both alike.
 func BenchmarkWrites(b *testing.B) {
-	c, e := newCluster(b, currentRelease, newNodes(b, 3)), newEtcd(b)
+	b.Run("1", func(b *testing.B) { compareWrites(b, 1, 1.3) })
+	b.Run("64", func(b *testing.B) { compareWrites(b, 64, 3) })
+	b.Run("1000", func(b *testing.B) { compareWrites(b, 1000, 5) }) // A cluster holds at most 1,000 secrets.
+}
+
+// compareWrites alternates between the systems, so that other load on the host affects both alike.
+func compareWrites(b *testing.B, writers int, goal float64) {
+	c, e, null := newCluster(b, currentRelease, newNodes(b, 3)), newEtcd(b), newNullServer(b)
 	// A cluster starts using its journal after about a thousand log entries.
 	for _, s := range []system{c, e} {
 		conn := s.leader().conn
@@ -124,25 +135,29 @@ func BenchmarkWrites(b *testing.B) {
 		}
 	}
 	before := c.elections()
-	for _, load := range []struct {
-		writers int
-		goal    float64
-	}{{1, 1.3}, {64, 3}, {1000, 5}} { // A cluster holds at most 1,000 secrets.
-		var ours, forwarded, theirs throughput
-		for range *rounds {
-			ours.measure(b, c, c.leader(), load.writers)
-			theirs.measure(b, e, e.leader(), load.writers)
-			forwarded.measure(b, c, c.follower(c.leader()), load.writers)
-		}
-		name := fmt.Sprint(load.writers, "_writers")
-		fmt.Printf("%s: %.0f writes/s, through a follower %.0f, etcd %.0f\n", name, ours.rate(), forwarded.rate(), theirs.rate())
-		fmt.Printf("%s: %.0f µs of CPU per write on all members, etcd %.0f\n", name, quantile(ours.costs, 0.5), quantile(theirs.costs, 0.5))
-		result(name, ours.rate()/theirs.rate(), "x_etcd", load.goal, ours.rate() >= load.goal*theirs.rate())
-		result(name+"_p99", ours.p99(), "ms", theirs.p99(), ours.p99() <= theirs.p99())
-		result(name+"_follower", forwarded.rate()/ours.rate(), "x_leader", 0.8, forwarded.rate() >= 0.8*ours.rate())
+	var ours, forwarded, theirs, plain, limit throughput
+	for range *rounds {
+		ours.measure(b, c, c.leader(), writers)
+		theirs.measure(b, e, e.leader(), writers)
+		forwarded.measure(b, c, c.follower(c.leader()), writers)
+		rate, _ := writeDuring(b, null, nil, writers, func() { <-time.After(roundTime / 4) })
+		limit.rates = append(limit.rates, rate)
 	}
+	c.admin.NextProtos = nil
+	plain.measure(b, c, c.leader(), writers)
+	for _, n := range c.nodes {
+		// Writes beyond the caller's audit quota would be cheaper. Use fewer rounds if this fails.
+		shell(b, "! grep -rqs audit-quota-exceeded %s", n.data("audit"))
+	}
+	name := fmt.Sprint(writers, "_writers")
+	fmt.Printf("%s: %.0f writes/s, through a follower %.0f, without direct gRPC %.0f; etcd %.0f; a server that does nothing %.0f\n",
+		name, ours.rate(), forwarded.rate(), plain.rate(), theirs.rate(), limit.rate())
+	fmt.Printf("%s: %.0f µs of CPU per write on all members, etcd %.0f\n", name, quantile(ours.costs, 0.5), quantile(theirs.costs, 0.5))
+	result(name, ours.rate()/theirs.rate(), "x_etcd", goal, ours.rate() >= goal*theirs.rate())
+	result(name+"_p99", ours.p99(), "ms", theirs.p99(), ours.p99() <= theirs.p99())
+	result(name+"_follower", forwarded.rate()/ours.rate(), "x_leader", 0.8, forwarded.rate() >= 0.8*ours.rate())
 	elections := c.elections() - before
-	result("elections_under_load", float64(elections), "elections", 0, elections == 0)
+	result(name+"_elections", float64(elections), "elections", 0, elections == 0)
 }
 
 // elections counts how often a server has become the leader.

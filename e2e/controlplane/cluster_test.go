@@ -175,6 +175,7 @@ func newCluster(t testing.TB, program string, nodes []*node) *cluster {
 	check(t, err)
 	c.admin, err = pki.ClientTLS(pki.ClientConfig{
 		Certificate: func() (*tls.Certificate, error) { return &certificate, nil }, Roots: func() []*x509.Certificate { return roots },
+		Protocols: []string{pki.DirectGRPC},
 	})
 	check(t, err)
 	for _, n := range nodes {
