@@ -5,8 +5,10 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -35,7 +37,7 @@ func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, 
 	if err := fits(before, saved); err != nil {
 		return nil, nil, err
 	}
-	event := restored(n.config.Name, before, saved)
+	event := restoreEvent(n.config.Name, before, saved)
 	if err := amend(scratch, &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}, outlasting(before, saved)); err != nil {
 		return nil, nil, err
 	}
@@ -159,6 +161,20 @@ func outlasting(before, saved *state.Snapshot) []*raftlogv1.Command {
 	if key != nil {
 		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: key}}})
 	}
+	return append(commands, laterRevocations(before, saved)...)
+}
+
+// laterRevocations returns the commands that keep certificates revoked although the snapshot is older than their revocation.
+func laterRevocations(before, saved *state.Snapshot) (commands []*raftlogv1.Command) {
+	for r := range before.Revocations() {
+		if saved.Revocation(r.GetId()) == nil {
+			commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: r}}})
+		}
+	}
+	if len(commands) > 0 && saved.FeatureLevel() < state.LevelRevocations {
+		raise := &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelRevocations}}
+		commands = slices.Insert(commands, 0, &raftlogv1.Command{Kind: raise})
+	}
 	return commands
 }
 
@@ -187,25 +203,26 @@ func amend(scratch *state.Store, caller *provisionrv1.Caller, commands []*raftlo
 	return nil
 }
 
-// restored says what is restored and which servers it does not agree on with today.
-func restored(by string, before, saved *state.Snapshot) *provisionrv1.Event {
-	var joined, left []string
-	for m := range before.Members() {
-		if name := m.GetMetadata().GetName(); saved.Member(name) == nil {
-			joined = append(joined, name)
-		}
-	}
-	for m := range saved.Members() {
-		if name := m.GetMetadata().GetName(); before.Member(name) == nil {
-			left = append(left, name)
-		}
-	}
+// restoreEvent describes a restore. It warns of deleted users and tokens that work again.
+func restoreEvent(by string, before, saved *state.Snapshot) *provisionrv1.Event {
 	text := fmt.Sprintf("server %s restored a snapshot of entry %d of incarnation %d", by, saved.Version().GetIndex(), saved.Version().GetIncarnation())
-	if len(joined) > 0 {
-		text += "; joined since then and stay: " + strings.Join(joined, ", ")
+	text += listMissing("joined since then and stay", before.Members(), saved.Member)
+	text += listMissing("were removed since then and stay so", saved.Members(), before.Member)
+	revived := listMissing("deleted users that are back", saved.Users(), before.User) +
+		listMissing("deleted tokens that are back", saved.Tokens(), before.Token)
+	return &provisionrv1.Event{Reason: "SnapshotRestored", Message: text + revived, Warning: revived != ""}
+}
+
+// listMissing returns "; LABEL: NAMES" for the rows that find does not find, or "".
+func listMissing[T interface{ GetMetadata() *provisionrv1.Metadata }](label string, rows iter.Seq[T], find func(string) T) string {
+	var names []string
+	for row := range rows {
+		if name := row.GetMetadata().GetName(); find(name).GetMetadata() == nil {
+			names = append(names, name)
+		}
 	}
-	if len(left) > 0 {
-		text += "; were removed since then and stay so: " + strings.Join(left, ", ")
+	if len(names) == 0 {
+		return ""
 	}
-	return &provisionrv1.Event{Reason: "SnapshotRestored", Message: text}
+	return "; " + label + ": " + strings.Join(names, ", ")
 }

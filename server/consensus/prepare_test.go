@@ -166,3 +166,25 @@ func TestRestoreRenamesClashingNameServer(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
+	for _, level := range []uint32{state.BaseLevel, fsm.Level} {
+		now, saved := stateOf(t, map[string]string{"a": "key"}), stateOf(t, map[string]string{"a": "key"})
+		revoke := &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: state.RevokedSerial("1f")}}
+		must(t, amend(now, nil, []*raftlogv1.Command{{Kind: &raftlogv1.Command_Revoke{Revoke: revoke}}}))
+		tx := saved.Begin()
+		tx.PutCluster(&provisionrv1.Cluster{Id: "c-1", Incarnation: 1, FeatureLevel: level})
+		tx.Put(&provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: "ann"}})
+		must(t, tx.Commit())
+		saved.Publish()
+
+		result, event, err := prepared(t, now, saved)
+		must(t, err)
+		if !result.Revoked("1f", "") || result.FeatureLevel() < state.LevelRevocations {
+			t.Errorf("a snapshot of level %d undid the revocation, or has level %d", level, result.FeatureLevel())
+		}
+		if !event.GetWarning() || !strings.Contains(event.GetMessage(), "deleted users that are back: ann") {
+			t.Errorf("event: %v", event)
+		}
+	}
+}
