@@ -64,7 +64,7 @@ type Raft interface {
 	Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error)
 	// RemoveMember takes a member out of the Raft configuration; one that is not in it is no error.
 	RemoveMember(ctx context.Context, name string) error
-	// Transfer has another member lead, which is returned; an empty name leaves the choice to the leader.
+	// Transfer moves leadership to a member, or to any for an empty name, and returns the new leader.
 	Transfer(ctx context.Context, to string) (leader string, err error)
 }
 
@@ -75,13 +75,13 @@ type Archive interface {
 	RestoreSnapshot(ctx context.Context, r io.Reader) error
 }
 
-// Agents reaches machines through their sessions, with whichever server these are.
+// Agents reaches a machine's agent through the server that it is connected to.
 type Agents interface {
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
 	// Verify returns when the machine has proven its assumptions again and the proofs are committed.
 	Verify(ctx context.Context, machineID string) error
-	// Ask returns the agent's answer. What the agent says that it cannot do is an error of kind Conflict; one of kind Canceled
-	// says that the session ended before the answer, as it may when the agent does what it was asked.
+	// Ask returns the agent's answer. A refusal has the kind Conflict. Canceled means that the session ended first, which a reboot or an
+	// upgrade can cause.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 	// Connected returns the machines whose agents have a session; it is not complete while a server cannot be asked.
 	Connected() (machines map[string]bool, complete bool)
@@ -92,14 +92,14 @@ type Consoles interface {
 	Console(ctx context.Context, m *provisionrv1.Machine) (string, error)
 }
 
-// Authority issues certificates and the tokens of new servers. Package ca has the one.
+// Authority issues certificates and server join tokens. Package ca implements it.
 type Authority interface {
 	IssueUser(user *provisionrv1.User, key crypto.PublicKey, ttl time.Duration) ([]byte, error)
 	IssueServer(member string, key crypto.PublicKey, hosts []string) ([]byte, error)
 	RootsPEM() []byte
 	// Authorities are the signing keys that are trusted.
 	Authorities() []*provisionrv1.AuthorityStatus
-	// Rotate and RotateSSH have another authority follow; the one before is trusted until a time.
+	// Rotate and RotateSSH create a new authority. The previous one stays trusted until the given time.
 	Rotate(until time.Time) ([]*raftlogv1.Command, error)
 	RotateSSH(until time.Time) ([]*raftlogv1.Command, error)
 	NewServerToken() (ca.ServerToken, error)
@@ -125,11 +125,11 @@ type Config struct {
 	Agents    Agents
 	Consoles  Consoles
 	Providers Providers
-	// Seed says what the user-data of machines in a network needs.
+	// Seed returns the server addresses and pins for the user-data of a network's machines.
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
-	// Adoption says where a machine of a static provider gets the script that has it join.
+	// Adoption returns the location of a static machine's join script.
 	Adoption func(*state.Snapshot, *provisionrv1.Machine) (Adoption, error)
-	// Firewall is what the group of a pool is to let in. Default: plans say nothing of groups.
+	// Firewall returns the rules of a pool's security group. Default: plans omit security groups.
 	Firewall func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Network) provider.Firewall
 	// Future is the state as it would be after the caller had applied the objects. An error says why they cannot be applied.
 	Future func(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObjects) (*state.Snapshot, error)
@@ -139,9 +139,9 @@ type Config struct {
 	AgentProgram func(goarch string) []byte
 	// RebootTimeout is how long a machine may take to boot again. Default: 10 minutes.
 	RebootTimeout time.Duration
-	// MayReboot says why a machine may not boot again now, if it may not.
+	// MayReboot returns an error if a machine may not reboot now.
 	MayReboot func(s *state.Snapshot, m *provisionrv1.Machine) error
-	// VpnNodes are the ends of a Vpn as a VpnPeer sees them; those with Via are reached through that machine. Default: none.
+	// VpnNodes returns the nodes that a VpnPeer connects to. Those with Via are routed through that machine. Default: none.
 	VpnNodes func(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode
 	// Records lists the DNS records that the servers serve at a snapshot.
 	Records func(*state.Snapshot) []*provisionrv1.Record

@@ -47,7 +47,7 @@ func (b *base) read(ctx context.Context, c provisionrv1.Consistency) (*state.Sna
 	return b.State.Read(), nil
 }
 
-// poll is read after the tracked tables changed beyond a log index, or after wait. An index of 0 does not wait.
+// poll waits until the tracked tables change after a log index, or until wait has passed, and then reads. Index 0 does not wait.
 func (b *base) poll(ctx context.Context, c provisionrv1.Consistency, t *tracker, index uint64, wait *durationpb.Duration) (*state.Snapshot, error) {
 	snapshot, err := b.read(ctx, c)
 	if err != nil || index == 0 {
@@ -77,7 +77,7 @@ func (b *base) poll(ctx context.Context, c provisionrv1.Consistency, t *tracker,
 	}
 }
 
-// tracker remembers when a set of tables last changed, as far as it was asked.
+// tracker lazily records when a set of tables last changed.
 type tracker struct {
 	state  Snapshots
 	tables []state.Table

@@ -10,8 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// own fills in the owners of providers that run on the host of one member, in place, where there is no choice, and refuses
-// those that cannot be known.
+// own sets the owner of host-bound providers in place if there is only one candidate. It rejects a missing or unknown owner.
 func own(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	var members []string
 	for m := range snapshot.Members() {
@@ -42,7 +41,7 @@ func own(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	return nil
 }
 
-// ownerField returns where a provider has its owner; nil for one that any member can call.
+// ownerField returns a pointer to a provider's owner, or nil if any member can call the provider.
 func ownerField(p *provisionrv1.Provider) *string {
 	switch t := p.GetSpec().GetType().(type) {
 	case *provisionrv1.ProviderSpec_Local:
@@ -55,8 +54,7 @@ func ownerField(p *provisionrv1.Provider) *string {
 	return nil
 }
 
-// bound refuses changes of a provider by which its machines would be looked for where they are not: they would read as
-// absent, be replaced, and run on unseen.
+// bound rejects a change after which a provider would no longer list its machines. They would be replaced and keep running unnoticed.
 func bound(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error {
 	name := after.GetMetadata().GetName()
 	what := state.Moved(before, after)
@@ -71,7 +69,7 @@ func bound(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error
 		WithHint("create another Provider and move the pools to it")
 }
 
-// secondLocal refuses another provider of system containers on a host: it would take the first one's for its own.
+// secondLocal rejects a second local provider on a host, because each would treat the other's containers as its own.
 func secondLocal(snapshot *state.Snapshot, after *provisionrv1.Provider) error {
 	if spec.ProviderKind(after) != spec.LocalName {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 )
 
-// chain is what every call passes, from outside in: a defect is caught, the caller authorised, the request validated.
+// chain holds the interceptors of every call. In order, they recover from panics, authorise the caller and validate the request.
 type chain struct {
 	base     *base
 	door     *auth.Door
@@ -98,7 +98,7 @@ func (c *chain) check(req any) error {
 	if !ok {
 		return errs.New(errs.Internal, "cannot validate a %T", req)
 	}
-	// Manifests first get their defaults, and are checked by the rules that people know from the command line.
+	// Manifests first get the same defaults and validation as in the CLI.
 	if manifest, ok := req.(interface{ GetObjects() []*provisionrv1.Object }); ok {
 		if err := prepare(manifest.GetObjects()); err != nil {
 			return err
@@ -135,7 +135,7 @@ func violations(e *protovalidate.ValidationError) string {
 	return text
 }
 
-// kinded gives errors that have no kind the kind internal, and logs what they said: it may be about our insides.
+// kinded gives an error a kind. An internal error is logged and its text hidden from the caller.
 func (c *chain) kinded(ctx context.Context, method string, err error) error {
 	var own *errs.Error
 	if err == nil || errors.As(err, &own) {

@@ -32,7 +32,7 @@ func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListS
 	return resp, nil
 }
 
-// PutSecret seals the value here: in plain it is in no log entry and in no snapshot.
+// PutSecret encrypts the value before proposing it, so that no log entry or snapshot contains the plain text.
 func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecretRequest) (*provisionrv1.WriteResponse, error) {
 	uid := newID()
 	for try := 1; ; try++ {

@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Records is what the door reads of the state: a row, or nil if there is none.
+// Records is the part of the state that the door reads. Missing rows are nil.
 type Records interface {
 	Cluster() *provisionrv1.Cluster
 	User(name string) *provisionrv1.User
@@ -31,17 +31,17 @@ type Config struct {
 	Roots func() []*x509.Certificate
 	// Public are full method names, as /member.v1.JoinService/Join, that anybody may call. Default: none.
 	Public []string
-	// Current reports whether the state has caught up with the cluster since this server started. Before that, a caller
-	// that it does not know may be one that it does not know yet. Default: always.
+	// Current reports whether the state has caught up since this server started. Until then, an unknown caller gets Unavailable, because
+	// its record may not have arrived. Default: always true.
 	Current func() bool
-	// Changed returns a channel that is closed at the next change of what callers may do: then open streams are checked at once.
-	// Default: they are at their next message.
+	// Changed returns a channel that is closed when credentials or roles change, so that open streams are rechecked at once. Default: they
+	// are rechecked at a later message.
 	Changed func() <-chan struct{}
 	// Audit receives a record of each call that is refused or needs more than the role viewer. Default: records are dropped.
 	Audit func(*provisionrv1.AuditRecord)
 	// Logger gets a line for the same calls, without their targets. Required.
 	Logger *slog.Logger
-	// Rejected is told of each request that [Door.Handler] turns away. Default: nothing is.
+	// Rejected is called for each request that fails authentication or a rate limit. Default: none.
 	Rejected func(errs.Kind)
 	// RateLimit is the number of requests per second that one credential may make. Default: [DefaultRateLimit].
 	RateLimit int
@@ -113,7 +113,7 @@ func (d *Door) AuthenticateToken(token, remote string) (*Session, error) {
 }
 
 func (d *Door) authenticate(remote string, check func() (*Session, error)) (*Session, error) {
-	// Asked first: what is current now may not have been when the check failed.
+	// Read this first, because the state may catch up just after the check fails.
 	current := d.config.Current()
 	s, err := check()
 	if err != nil && !current {
@@ -141,11 +141,11 @@ func (d *Door) certSession(chain []*x509.Certificate) (*Session, error) {
 	}
 	records := d.config.State()
 	if id.Cluster != records.Cluster().GetId() {
-		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate of %s: it is of another cluster", id)
+		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate of %s: it belongs to another cluster", id)
 	}
 	if records.Revoked(id.serial, id.fingerprint) {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept certificate %s of %s %q: it was revoked", id.serial, id.Kind, id.Name).
-			WithHint("an admin makes a new one with: provisionr user issue-cert")
+			WithHint("an admin can issue a new one with: provisionr user issue-cert")
 	}
 	s, err := holderSession(records, id.ID, chain[0])
 	if err != nil {
@@ -161,8 +161,8 @@ func holderSession(records Records, id pki.ID, cert *x509.Certificate) (*Session
 	case pki.User:
 		s, err := userSession(records, id.Name)
 		if err == nil && !holds(records.User(id.Name), cert) {
-			return nil, errs.New(errs.Denied, "cannot let user %q in: the certificate is of a user of that name who was deleted", id.Name).
-				WithHint("an admin makes a new one with: provisionr user issue-cert")
+			return nil, errs.New(errs.Denied, "cannot let user %q in: the certificate belongs to a deleted user of the same name", id.Name).
+				WithHint("an admin can issue a new one with: provisionr user issue-cert")
 		}
 		return s, err
 	case pki.Server:
@@ -176,12 +176,12 @@ func holderSession(records Records, id pki.ID, cert *x509.Certificate) (*Session
 		WithHint("agents connect to port 7444")
 }
 
-// issuedEarly is how long before a user's record a certificate that does not name it may have been made: the first one of a cluster
-// was, and clocks differ.
+// issuedEarly is how much older than its user's record a certificate without a holder may be. A cluster's first certificate precedes the
+// record, and clocks differ.
 const issuedEarly = 5 * time.Minute
 
-// holds reports whether a certificate is that of a user's record, and not of one before of the same name. Certificates of early
-// versions do not name the record.
+// holds reports whether a certificate belongs to this user and not to a deleted one of the same name. Certificates of earlier releases name
+// no holder.
 func holds(user *provisionrv1.User, cert *x509.Certificate) bool {
 	if holder := pki.Holder(cert); holder != "" {
 		return holder == user.GetMetadata().GetUid()

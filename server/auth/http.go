@@ -68,11 +68,12 @@ func (d *Door) recordRejection(r *http.Request, err error) {
 	if d.config.Rejected(kind); kind == errs.Exhausted {
 		return
 	}
+	const most = 128 // Bytes that an unauthenticated caller can put into a field.
 	d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
-		slog.String("http_method", r.Method), slog.String("path", clip(r.URL.Path)),
+		slog.String("http_method", r.Method), slog.String("path", text.Head(r.URL.Path, most)),
 		slog.String("outcome", string(kind)), slog.String("error", err.Error()))
 	d.config.Audit(&provisionrv1.AuditRecord{
-		Remote: r.RemoteAddr, Method: clip(r.URL.EscapedPath()), Target: clip(err.Error()), Outcome: string(kind),
+		Remote: r.RemoteAddr, Method: text.Head(r.URL.EscapedPath(), most), Target: text.Head(err.Error(), most), Outcome: string(kind),
 	})
 }
 
@@ -97,7 +98,7 @@ type Body struct {
 	Hint    string    `json:"hint,omitempty"`
 }
 
-// BodyOf describes an error for REST. An error without a kind shows only that something is wrong inside.
+// BodyOf describes an error for REST. It hides the text of an error that has no kind.
 func BodyOf(err error) Body {
 	kind := errs.KindOf(err)
 	b := Body{Code: kind.HTTPStatus(), Kind: kind, Hint: errs.HintOf(err), Message: err.Error()}
@@ -113,7 +114,7 @@ func BodyOf(err error) Body {
 func WriteError(w http.ResponseWriter, err error) {
 	b := BodyOf(err)
 	if b.Code == http.StatusUnauthorized {
-		// Not Basic: the console's own login form is to be seen, not the browser's.
+		// Basic would make the browser show its own dialog instead of the console's form.
 		w.Header().Set("WWW-Authenticate", `Bearer realm="provisionr"`)
 	}
 	w.Header().Set("Content-Type", ProblemJSON)
@@ -149,6 +150,3 @@ func percentEncode(s string) string {
 	}
 	return b.String()
 }
-
-// clip bounds what a stranger can write into the log.
-func clip(s string) string { return text.Head(s, 128) }

@@ -16,8 +16,7 @@ const (
 	maxToken = 256
 )
 
-// NewToken makes the secret of a token: what the bearer sends, pvr_NAME_base64url(32 random bytes), and the SHA-256 of
-// the random bytes, which is all that is kept.
+// NewToken returns a token, pvr_NAME_base64url(32 random bytes), and the SHA-256 of those bytes. Only the hash is stored.
 func NewToken(name string) (token string, secretSHA256 []byte) {
 	secret := make([]byte, secretSize)
 	rand.Read(secret)
@@ -42,7 +41,7 @@ func parseToken(token string) (name string, sum [sha256.Size]byte, ok bool) {
 	return name, sha256.Sum256(secret), true
 }
 
-// sameHash compares in constant time; no hash is the same as a missing one.
+// sameHash compares in constant time. A missing hash matches nothing.
 func sameHash(want []byte, got [sha256.Size]byte) bool {
 	return subtle.ConstantTimeCompare(want, got[:]) == 1
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// check reads everything that Raft will need. Raft itself would panic on an unreadable entry and fall back to an older
-// snapshot without a word.
+// check reads everything that Raft will need. Raft would panic on an unreadable entry, and silently fall back to an older snapshot.
 func (s *storage) check(dir string) error {
 	index, err := s.checkSnapshot(filepath.Join(dir, "snapshots"))
 	if err != nil {
@@ -88,5 +87,5 @@ func (s *storage) checkSnapshot(dir string) (uint64, error) {
 
 func badSnapshot(path string, err error) *errs.Error {
 	return errs.New(errs.Internal, "cannot read the snapshot %s: %w", path, err).
-		WithHint("where other members are well, remove this one from the cluster, delete its data directory and let it join again; else begin with a saved snapshot in a new data directory: provisionr server restore")
+		WithHint(damagedHint)
 }

@@ -27,8 +27,8 @@ type Disk struct {
 	written time.Time
 }
 
-// OpenDisk reads the newest snapshot and the whole log of a data directory, which is made where missing. The log may have entries
-// whose commitment the member had not heard of, or that were never committed: they count.
+// OpenDisk replays the newest snapshot and the whole log of a data directory, which it creates if needed. That includes entries that may
+// never have been committed.
 func OpenDisk(dir string, logger *slog.Logger) (*Disk, error) {
 	storage, err := openStorage(dir, minFree, newLogger(logger, "storage"))
 	if err != nil {
@@ -71,7 +71,7 @@ func (d *Disk) read(logger *slog.Logger) error {
 		if entry.Type != raft.LogCommand {
 			continue
 		}
-		d.date(entry.Data)
+		d.noteTimes(entry.Data)
 		machine.Apply(index, entry.Data)
 		if err := machine.Stopped(); err != nil {
 			return err
@@ -80,8 +80,8 @@ func (d *Disk) read(logger *slog.Logger) error {
 	return nil
 }
 
-// date notes when the requests of an entry were made.
-func (d *Disk) date(entry []byte) {
+// noteTimes advances d.written to the newest request of an entry.
+func (d *Disk) noteTimes(entry []byte) {
 	e := &raftlogv1.Entry{}
 	if proto.Unmarshal(entry, e) != nil {
 		return // Apply says so
@@ -93,15 +93,14 @@ func (d *Disk) date(entry []byte) {
 	}
 }
 
-// State is what the directory holds.
+// State returns the replayed state.
 func (d *Disk) State() *state.Store { return d.store }
 
-// Written is when the last change was made; the zero value where the log does not say.
+// Written returns the time of the last change, or the zero value if the log has none.
 func (d *Disk) Written() time.Time { return d.written }
 
-// Found replaces what the directory holds by a cluster with one member, whose record is given, that goes on from the saved state:
-// the other members are removed, and a new incarnation begins. A saved state that does not fit the member, or that it cannot open,
-// changes nothing, and so does a crash before the end.
+// Found replaces the directory's contents with a single-member cluster that continues from the saved state in a new incarnation. It changes
+// nothing if the member cannot use or decrypt that state, or if it is interrupted.
 func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *provisionrv1.Event) (*state.Snapshot, error) {
 	alone := state.New()
 	tx := alone.Begin()
@@ -110,11 +109,11 @@ func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *pro
 		return nil, err
 	}
 	alone.Publish()
-	if err := fits(alone.Read(), saved.Read()); err != nil {
+	if err := checkRestorable(alone.Read(), saved.Read()); err != nil {
 		return nil, err
 	}
 	scratch := saved.Fork()
-	commands := append(outlasting(alone.Read(), saved.Read()), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
+	commands := append(carryOver(alone.Read(), saved.Read()), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
 		RecordEvent: &raftlogv1.RecordEvent{Event: event},
 	}})
 	if err := amend(scratch, &provisionrv1.Caller{Name: member.GetMetadata().GetName(), Kind: "server"}, commands); err != nil {
@@ -137,7 +136,7 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return damaged("read the Raft votes", d.dir, err)
 	}
-	// What the directory held before ends at a lower index and term: nothing of it counts any more.
+	// A higher index and term supersede the directory's earlier contents.
 	term++
 	index := max(last, s.Version().GetIndex()) + 1
 	if err := d.storage.votes.SetUint64(currentTerm, term); err != nil {
@@ -163,5 +162,5 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	return nil
 }
 
-// Close gives the directory back.
+// Close unlocks the directory.
 func (d *Disk) Close() error { return d.storage.Close() }

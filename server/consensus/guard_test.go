@@ -18,7 +18,7 @@ func TestGuardRefusesOnAFullDisk(t *testing.T) {
 	}
 	defer s.Close()
 	entry := func(i uint64) []*raft.Log {
-		return []*raft.Log{{Index: i, Term: 1, Type: raft.LogCommand, Data: []byte("x"), Extensions: seal([]byte("x"))}}
+		return []*raft.Log{{Index: i, Term: 1, Type: raft.LogCommand, Data: []byte("x"), Extensions: checksum([]byte("x"))}}
 	}
 	if err := s.logs.StoreLogs(entry(1)); err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func TestAppendAfterTruncationOutlastsADiskFault(t *testing.T) {
 
 func TestChecksum(t *testing.T) {
 	data := []byte("some entry")
-	good := &raft.Log{Type: raft.LogCommand, Data: data, Extensions: seal(data)}
+	good := &raft.Log{Type: raft.LogCommand, Data: data, Extensions: checksum(data)}
 	if !intact(good) {
 		t.Error("a good entry fails its check")
 	}

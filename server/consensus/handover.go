@@ -11,10 +11,10 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
-// handOverTimeout bounds how long a leader that stops looks for another: others elect one without it too, only later.
+// handOverTimeout bounds a stopping leader's search for a successor. After it, the others hold a normal election.
 const handOverTimeout = 2 * time.Second
 
-// HandOver has another member lead, if this one does, before it stops. Writes that come meanwhile wait for the new leader.
+// HandOver transfers leadership, if this member has it, before a shutdown. Writes wait for the new leader.
 func (n *Node) HandOver() {
 	ctx, cancel := context.WithTimeout(n.ctx, handOverTimeout)
 	defer cancel()
@@ -26,8 +26,7 @@ func (n *Node) HandOver() {
 	}
 }
 
-// Transfer has the leader, whoever that is, hand over to a member, or to any that is up to date where none is named. It
-// returns who leads then.
+// Transfer moves leadership to a member, or to any up-to-date member if the name is empty. It returns the new leader.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
 	before := n.Leader()
 	switch {

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// leading follows who leads.
+// leading tracks changes of the leader.
 type leading struct {
 	node *Node
 
@@ -25,8 +25,8 @@ type leading struct {
 
 func newLeading(n *Node) *leading { return &leading{node: n, changed: make(chan struct{})} }
 
-// follow consumes Raft's notices until the node closes. Raft waits for the first kind to be taken.
-func (l *leading) follow(notify <-chan bool, observed <-chan raft.Observation) {
+// trackChanges consumes Raft's notifications until the node closes. Raft blocks until notify is read.
+func (l *leading) trackChanges(notify <-chan bool, observed <-chan raft.Observation) {
 	for {
 		select {
 		case <-l.node.ctx.Done():
@@ -82,8 +82,7 @@ func (l *leading) lose() {
 	l.node.config.Logger.Info("this member does not lead any more", "member", l.node.config.Name)
 }
 
-// now returns the present leadership, which is nil unless this member leads and is ready, and a channel closed at the
-// next change.
+// now returns the context of this member's leadership, or nil unless it leads and is ready. The channel is closed at the next change.
 func (l *leading) now() (term context.Context, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,8 +98,8 @@ func (n *Node) Leader() string {
 	return string(id)
 }
 
-// IsLeader reports whether this member takes itself for the leader and has applied all that former leaders committed.
-// It may be wrong for the length of a lease: see VerifyLeader.
+// IsLeader reports whether this member considers itself the leader and has applied all entries of earlier terms. It can be wrong for one
+// lease: see VerifyLeader.
 func (n *Node) IsLeader() bool {
 	term, _ := n.leading.now()
 	return term != nil
@@ -137,11 +136,11 @@ func (n *Node) notLeader() *errs.Error {
 		return errs.New(errs.Unavailable, "server %s is not the leader: %s is", n.config.Name, leader)
 	}
 	return errs.New(errs.Unavailable, "the cluster has no leader now").
-		WithHint("a majority of the servers must be up and reach each other: provisionr cluster members; where it is gone for good: provisionr server recover")
+		WithHint("a majority of the servers must be up and reach each other: provisionr cluster members; if the majority is lost permanently: provisionr server recover")
 }
 
-// LeaderLoop runs f whenever this member leads, after all that former leaders committed is applied, and cancels f's
-// context when it no longer does. It returns f's error if f ends before that, and ctx's at the end.
+// LeaderLoop runs f whenever [Node.IsLeader] becomes true, and cancels f's context when leadership is lost. It returns when ctx ends, or
+// when f returns during a term.
 func (n *Node) LeaderLoop(ctx context.Context, f func(ctx context.Context) error) error {
 	for {
 		term, changed := n.leading.now()

@@ -9,8 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logger passes Raft's log on to slog. What Raft calls information is detail to us: this package itself logs what a
-// person should know, as a change of leader.
+// logger forwards Raft's log to slog. Raft's info level becomes debug, because this package itself logs events such as leader changes.
 type logger struct {
 	out  *slog.Logger
 	name string

@@ -21,7 +21,7 @@ const (
 )
 
 const (
-	// statusTimeout bounds the question for a member's status.
+	// statusTimeout bounds a request for a member's status.
 	statusTimeout = 2 * time.Second
 	// changeTimeout is how long Raft may take to accept a change of members.
 	changeTimeout = 10 * time.Second
@@ -86,7 +86,7 @@ func (n *Node) RemoveServerLocal(ctx context.Context, name string) error {
 	return n.awaitChange(ctx, "remove server "+name, r.RemoveServer(raft.ServerID(name), 0, changeTimeout))
 }
 
-// Servers returns the names of the Raft configuration as far as this member knows it, with a vote or without one yet.
+// Servers returns the names of all voters and non-voters in this member's Raft configuration.
 func (n *Node) Servers() []string {
 	var names []string
 	for _, s := range n.configuration() {
@@ -112,8 +112,8 @@ func (n *Node) statusOf(ctx context.Context, name string) (*provisionrv1.MemberS
 	return memberv1.NewMemberServiceClient(conn).Status(ctx, &memberv1.StatusRequest{})
 }
 
-// Members answers what this member knows of every member now, by name. It asks them all at once; one that does not
-// answer is unreachable. Sessions of this member itself are left to the caller.
+// Members asks all members for their status concurrently, and returns the results sorted by name. A member that does not answer is reported
+// as unreachable. The caller fills in this member's sessions.
 func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error) {
 	snapshot := n.config.Store.Read()
 	known := map[string]*provisionrv1.Member{}

@@ -35,7 +35,7 @@ type Node struct {
 	// Only the rounds of verifiedReads have the leader confirm that it still leads.
 	reads, verifiedReads readRounds
 
-	// ctx ends when the node closes. It bounds what Raft asks for without a context.
+	// ctx ends when the node closes. It bounds the callbacks that Raft makes without a context.
 	ctx        context.Context
 	cancel     context.CancelFunc
 	background sync.WaitGroup
@@ -111,7 +111,7 @@ func (n *Node) start() error {
 		return ok
 	})
 	r.RegisterObserver(observer)
-	n.background.Go(func() { n.leading.follow(notify, observed) })
+	n.background.Go(func() { n.leading.trackChanges(notify, observed) })
 	n.background.Go(func() { n.transport.run(n.ctx, network.Consumer()) })
 	n.background.Go(n.proposer.run)
 	n.background.Go(n.forwarder.run)
@@ -124,7 +124,7 @@ func (n *Node) start() error {
 	return nil
 }
 
-// stop is called where the member cannot go on: it leaves the cluster's work to others.
+// stop shuts Raft down after a fatal error, so that the other members take over.
 func (n *Node) stop(err error) {
 	n.fatal.Do(func() {
 		if r := n.raft.Load(); r != nil {
@@ -149,7 +149,7 @@ func (n *Node) Bootstrap() error {
 	return nil
 }
 
-// Status answers this member's view of itself. Sessions are left to others.
+// Status returns this member's view of itself, without its agent sessions.
 func (n *Node) Status() *provisionrv1.MemberStatus {
 	r := n.raft.Load()
 	snapshot := n.config.Store.Read()
@@ -167,7 +167,7 @@ func (n *Node) Status() *provisionrv1.MemberStatus {
 	return status
 }
 
-// suffrage returns what a member is in the Raft configuration, or -1.
+// suffrage returns a member's voting status in the Raft configuration, or -1 if it is not in it.
 func (n *Node) suffrage(name string) raft.ServerSuffrage {
 	for _, server := range n.configuration() {
 		if server.ID == raft.ServerID(name) {
@@ -177,7 +177,7 @@ func (n *Node) suffrage(name string) raft.ServerSuffrage {
 	return -1
 }
 
-// Close stops the member. What was answered before is safe.
+// Close stops the member. All acknowledged writes are on disk.
 func (n *Node) Close() error {
 	n.closed.Do(func() {
 		n.cancel()

@@ -22,9 +22,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// prepare rewrites a snapshot in its file: what of today's cluster outlasts a restore becomes part of it. So there is no
-// state, after whatever crash, in which a server of today has no record. A snapshot that does not fit into this cluster is
-// refused. The event says what was restored.
+// prepare validates a snapshot file and rewrites it to include the current members and revocations. The restore is thus atomic: no crash
+// leaves a member without its record. The event describes the restore.
 func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, nil, diskError("read the snapshot", err)
@@ -34,11 +33,11 @@ func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, 
 		return nil, nil, errs.New(errs.Invalid, "cannot restore: %w", err).WithHint("the file must be one that provisionr cluster snapshot save wrote")
 	}
 	before, saved := n.config.Store.Read(), scratch.Read()
-	if err := fits(before, saved); err != nil {
+	if err := checkRestorable(before, saved); err != nil {
 		return nil, nil, err
 	}
 	event := restoreEvent(n.config.Name, before, saved)
-	if err := amend(scratch, &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}, outlasting(before, saved)); err != nil {
+	if err := amend(scratch, &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}, carryOver(before, saved)); err != nil {
 		return nil, nil, err
 	}
 	if err := file.Truncate(0); err != nil {
@@ -61,16 +60,15 @@ func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, 
 	return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: amended.Version().GetIndex(), Size: size}, event, nil
 }
 
-// fits refuses a snapshot that would leave the cluster without an identity, with another one, or with secrets that no server
-// can open.
-func fits(before, saved *state.Snapshot) error {
+// checkRestorable rejects a snapshot of no cluster or another one, and one whose secrets no current server can decrypt.
+func checkRestorable(before, saved *state.Snapshot) error {
 	there, here := saved.Cluster(), before.Cluster()
 	switch {
 	case there == nil:
 		return errs.New(errs.Invalid, "the snapshot is of a cluster that was not initialised")
 	case here != nil && here.GetId() != there.GetId():
 		return errs.New(errs.Conflict, "the snapshot is of cluster %s (%s), this is %s (%s)", there.GetName(), there.GetId(), here.GetName(), here.GetId()).
-			WithHint("a cluster of its own begins with it by: provisionr server restore")
+			WithHint("to start a separate cluster from it, run: provisionr server restore")
 	case there.GetFeatureLevel() > fsm.Level:
 		return errs.New(errs.Unsupported, "the snapshot needs feature level %d, this server has %d", there.GetFeatureLevel(), fsm.Level).
 			WithHint("upgrade all servers first")
@@ -83,7 +81,7 @@ func fits(before, saved *state.Snapshot) error {
 			return nil
 		}
 	}
-	return errs.New(errs.Conflict, "none of the servers can open the secrets of the snapshot: it is older than they all").
+	return errs.New(errs.Conflict, "none of the servers can open the secrets of the snapshot: they all joined after it was taken").
 		WithHint("restore one that was taken after the first of today's servers had joined")
 }
 
@@ -122,19 +120,17 @@ func putMember(m *provisionrv1.Member) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
 }
 
-// sameKey reports whether the data key that was wrapped for one record of a server can be unwrapped by that of the other.
+// sameKey reports whether two records of a server have the same sealing key.
 func sameKey(saved, now *provisionrv1.Member) bool {
 	return bytes.Equal(saved.GetSealingKey(), now.GetSealingKey())
 }
 
-// outlasting returns what turns the saved state into the one to go on from: a new incarnation above both histories, the one
-// that is left and the one that is restored, and the servers of today.
+// carryOver returns the commands that give the saved state the current members and revocations, and an incarnation above both histories.
 //
-// A server that joined after the snapshot has no wrapped data key in it. Those that have one see to that: nothing here can
-// open it. Of one that joined anew since then the key is taken out, as it cannot open that either.
-func outlasting(before, saved *state.Snapshot) []*raftlogv1.Command {
+// A server that joined or rejoined after the snapshot ends up without a wrapped data key. Another server wraps it after the restore.
+func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
 	left, there := before.Cluster(), saved.Cluster()
-	// Any serial from here on is above all serials that were handed out: the log index, which is added, is positive.
+	// Serials are the base plus a positive log index, so new ones exceed all that were served.
 	base := there.GetSerialBase() + uint32(there.GetZoneIndex())
 	if other := left.GetSerialBase() + uint32(left.GetZoneIndex()); left != nil && int32(other-base) > 0 {
 		base = other
@@ -178,7 +174,7 @@ func laterRevocations(before, saved *state.Snapshot) (commands []*raftlogv1.Comm
 	return commands
 }
 
-// amend applies commands to a state that nobody else has, as one log entry.
+// amend applies commands to a private state, as one log entry.
 func amend(scratch *state.Store, caller *provisionrv1.Caller, commands []*raftlogv1.Command) error {
 	entry := &raftlogv1.Entry{}
 	for _, c := range commands {
@@ -206,8 +202,8 @@ func amend(scratch *state.Store, caller *provisionrv1.Caller, commands []*raftlo
 // restoreEvent describes a restore. It warns of deleted users and tokens that work again.
 func restoreEvent(by string, before, saved *state.Snapshot) *provisionrv1.Event {
 	text := fmt.Sprintf("server %s restored a snapshot of entry %d of incarnation %d", by, saved.Version().GetIndex(), saved.Version().GetIncarnation())
-	text += listMissing("joined since then and stay", before.Members(), saved.Member)
-	text += listMissing("were removed since then and stay so", saved.Members(), before.Member)
+	text += listMissing("servers that joined later and remain", before.Members(), saved.Member)
+	text += listMissing("servers that remain removed", saved.Members(), before.Member)
 	revived := listMissing("deleted users that are back", saved.Users(), before.User) +
 		listMissing("deleted tokens that are back", saved.Tokens(), before.Token)
 	return &provisionrv1.Event{Reason: "SnapshotRestored", Message: text + revived, Warning: revived != ""}

@@ -103,7 +103,7 @@ func TestPrepare(t *testing.T) {
 	if before, after := left.GetSerialBase()+uint32(left.GetZoneIndex()), k.GetSerialBase()+uint32(k.GetZoneIndex()); int32(after-before) <= 0 {
 		t.Errorf("the zones' serial goes from %d to %d", before, after)
 	}
-	for _, want := range []string{"joined since then and stay: b", "were removed since then and stay so: d"} {
+	for _, want := range []string{"servers that joined later and remain: b", "servers that remain removed: d"} {
 		if !strings.Contains(event.GetMessage(), want) {
 			t.Errorf("event %q does not say %q", event.GetMessage(), want)
 		}

@@ -26,9 +26,8 @@ const (
 	maxRetryDelay = 250 * time.Millisecond
 )
 
-// Propose commits requests, in one log entry, through whichever member leads, and returns their results in order. It
-// repeats itself after a loss of the leader, which the request ids make harmless; missing ids, times and feature levels
-// are filled in. The error is Timeout where the outcome is unknown.
+// Propose commits requests in one log entry through the leader, and returns their results in order. It retries after a leader change, which
+// request IDs make safe. Missing IDs, times and feature levels are filled in. A Timeout error means that the outcome is unknown.
 func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]fsm.Result, error) {
 	for _, r := range requests {
 		if r != nil {
@@ -121,9 +120,7 @@ func resultsFrom(results []*memberv1.Result) []fsm.Result {
 	return out
 }
 
-// toLeader calls the leader, here or elsewhere, and the next leader after it, until one answers. A call at a leader that
-// is replaced is given up at once, so that a dying leader does not hold it until its deadline. The call must be harmless
-// when repeated.
+// toLeader calls the leader, locally or remotely, and retries at each new leader until one answers. The call must be idempotent.
 func toLeader[T any](ctx context.Context, n *Node, timeout time.Duration, what string,
 	here func(context.Context) (T, error), there func(context.Context, memberv1.MemberServiceClient) (T, error),
 ) (T, error) {
@@ -150,7 +147,7 @@ func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, w
 			if full := n.storageFailed(err); full != nil {
 				return none, full
 			}
-			if ctx.Err() == nil && !elsewhere(err) {
+			if ctx.Err() == nil && !retryable(err) {
 				return none, raftError(what, err)
 			}
 			tried = err
@@ -166,14 +163,14 @@ func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, w
 			return none, errs.New(errs.Unavailable, "cannot %s: this server is stopping", what)
 		case <-ctx.Done():
 			wait.Stop()
-			return none, n.gaveUp(ctx, what, leader, tried)
+			return none, n.deadlineError(ctx, what, leader, tried)
 		}
 		wait.Stop()
 	}
 }
 
-// gaveUp says why no leader answered. Once one was asked, what it did is not known.
-func (n *Node) gaveUp(ctx context.Context, what, leader string, tried error) error {
+// deadlineError explains why no leader answered. If one was asked, the outcome is unknown.
+func (n *Node) deadlineError(ctx context.Context, what, leader string, tried error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return errs.New(errs.Canceled, "cannot %s: %w", what, ctx.Err())
 	}
@@ -187,14 +184,14 @@ func (n *Node) gaveUp(ctx context.Context, what, leader string, tried error) err
 	return errs.New(errs.Unavailable, "cannot %s: the leader %s does not answer", what, leader)
 }
 
-// canFollow returns why this member cannot take what others commit: its disk is full. If it leads, another shall.
+// canFollow returns an error if a full disk keeps this member from receiving entries. If it leads, it also starts a transfer.
 func (n *Node) canFollow() error {
 	full := n.storage.logs.full()
 	if full == nil || n.alone() {
 		return nil
 	}
 	if n.raft.Load().State() == raft.Leader && !n.resigning.Swap(true) {
-		// Where nobody can take over it leads on; the next write asks again.
+		// If the transfer fails, the next write tries again.
 		go func() {
 			defer n.resigning.Store(false)
 			_ = n.TransferLocal(n.ctx, "")
@@ -206,7 +203,7 @@ func (n *Node) canFollow() error {
 // alone reports whether this member is the only voter.
 func (n *Node) alone() bool { return len(n.voters()) <= 1 }
 
-// callLeader makes one call at the current leader and gives it up when another leads.
+// callLeader makes one call to the current leader. A leader change cancels it, so that a dying leader cannot hold it until its deadline.
 func callLeader[T any](ctx context.Context, n *Node,
 	here func(context.Context) (T, error), there func(context.Context, memberv1.MemberServiceClient) (T, error),
 ) (T, error) {
@@ -249,7 +246,7 @@ func callLeader[T any](ctx context.Context, n *Node,
 		return value, errs.FromRPC(err)
 	}()
 	if err != nil && ctx.Err() != nil {
-		// Given up, here or by the caller: the caller of this looks at its own context.
+		// untilAnswered checks whether it was the caller that cancelled.
 		err = errs.New(errs.Unavailable, "the call at the leader %s was given up: %w", leader, err)
 	}
 	return value, err

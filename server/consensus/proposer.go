@@ -19,7 +19,7 @@ const (
 	// maxBatch requests or maxBatchBytes go into one log entry; a larger request goes alone.
 	maxBatch      = fsm.MaxRequests
 	maxBatchBytes = 1 << 20
-	// maxRequestBytes bounds one request. What is larger is refused.
+	// maxRequestBytes bounds one request.
 	maxRequestBytes = 8 << 20
 	// maxQueued proposals and maxQueuedBytes wait for an entry; more are refused with Exhausted.
 	maxQueued      = 8192
@@ -59,7 +59,7 @@ func newProposer(n *Node, send sender) *proposer {
 	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: make(chan struct{}, 1)}
 }
 
-// submit commits the requests and returns their results. Its error is Raft's, or of a kind.
+// submit commits the requests and returns their results. It passes Raft's errors on unwrapped.
 func (p *proposer) submit(ctx context.Context, requests []*raftlogv1.Request) ([]fsm.Result, error) {
 	mine := &proposal{ctx: ctx, requests: requests, done: make(chan outcome, 1)}
 	for _, r := range requests {
@@ -171,10 +171,10 @@ func (n *Node) appendEntry(requests []*raftlogv1.Request) ([]fsm.Result, error) 
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot encode the request: %w", err)
 	}
-	future := n.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: seal(data)}, enqueueTimeout)
+	future := n.raft.Load().ApplyLog(raft.Log{Data: data, Extensions: checksum(data)}, enqueueTimeout)
 	if err := n.await(n.ctx, future); err != nil {
 		// Raft's log cache passes on only the text of a storage error.
-		if failed := n.storage.logs.failed.Load(); failed != nil && !elsewhere(err) {
+		if failed := n.storage.logs.failed.Load(); failed != nil && !retryable(err) {
 			err = storageError{failed}
 		}
 		return nil, err
@@ -186,7 +186,7 @@ func (n *Node) appendEntry(requests []*raftlogv1.Request) ([]fsm.Result, error) 
 	return results, nil
 }
 
-// checkRequests refuses what must not get into the log: it could stop members.
+// checkRequests rejects requests that would stop a member when it applies them.
 func (n *Node) checkRequests(requests []*raftlogv1.Request) error {
 	if len(requests) == 0 || len(requests) > maxBatch {
 		return errs.New(errs.Invalid, "cannot propose %d requests: at least 1 and at most %d", len(requests), maxBatch)
@@ -199,7 +199,7 @@ func (n *Node) checkRequests(requests []*raftlogv1.Request) error {
 		if r.GetCommand().GetKind() == nil {
 			return errs.New(errs.Unsupported, "this server does not know the command").WithHint("upgrade all servers to one version")
 		}
-		// The command that raises the level is let through up to what this server knows.
+		// A command may raise the level up to the one that this server supports.
 		asked, most := r.GetFeatureLevel(), level
 		if set := r.GetCommand().GetSetFeatureLevel(); set != nil {
 			asked, most = max(asked, set.GetLevel()), fsm.Level

@@ -20,7 +20,7 @@ type raftFSM struct {
 	snapshotLevel *atomic.Uint32
 }
 
-// Apply answers []fsm.Result, nil where the FSM has stopped.
+// Apply returns a []fsm.Result, which is nil if the FSM has stopped.
 func (f raftFSM) Apply(entry *raft.Log) any {
 	if !intact(entry) {
 		f.fsm.Stop(errs.New(errs.Internal, "log entry %d fails its check", entry.Index).
@@ -52,7 +52,7 @@ func (f raftFSM) Restore(r io.ReadCloser) error {
 	return err
 }
 
-// stored is a state on its way to a snapshot.
+// stored implements raft.FSMSnapshot.
 type stored struct {
 	snapshot *state.Snapshot
 	level    *atomic.Uint32

@@ -9,8 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Sync returns when the local state is as fresh as the consistency asks: at once for stale; else at what the leader had
-// committed when it was asked. For linearizable the leader confirms with a majority that it leads.
+// Sync waits until the local state has everything that the leader had committed at the time of the call. For a linearizable read, the
+// leader first confirms its leadership with a majority. A stale read does not wait.
 func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 	if c == provisionrv1.Consistency_CONSISTENCY_STALE {
 		return nil
@@ -30,9 +30,9 @@ func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 		return n.joinRound(ctx, n.reads)
 	})
 	if errs.Is(err, errs.Timeout) {
-		// A read leaves nothing behind.
+		// Timeout means an unknown outcome, which a read does not have.
 		return errs.New(errs.Unavailable, "cannot read: the leader does not answer in time: %w", err).
-			WithHint("a majority of the servers must be up and reach each other; reads with consistency stale work always")
+			WithHint("a majority of the servers must be up and reach each other; reads with consistency stale always work")
 	}
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 	return n.wait(ctx, func(v *provisionrv1.Version) bool { return v.GetIndex() >= index })
 }
 
-// ReadIndexLocal answers the index of the last request that this member, the leader, had committed when it was called.
+// ReadIndexLocal returns the index of the last committed request. Only the leader can answer.
 func (n *Node) ReadIndexLocal(ctx context.Context, verify bool) (uint64, error) {
 	term, err := n.awaitTerm(ctx)
 	if err != nil {
@@ -66,8 +66,8 @@ func (n *Node) ReadIndexLocal(ctx context.Context, verify bool) (uint64, error) 
 	return index, nil
 }
 
-// awaitTerm waits for a new leader to become ready. It must be: until an entry of its own term is committed, its commit
-// index may be behind what former leaders answered (Raft dissertation, section 6.4).
+// awaitTerm waits until a new leader has committed an entry of its own term. Before that, its commit index may be behind writes that
+// earlier leaders acknowledged (Raft dissertation, section 6.4).
 func (n *Node) awaitTerm(ctx context.Context) (context.Context, error) {
 	for {
 		term, changed := n.leading.now()
@@ -85,8 +85,8 @@ func (n *Node) awaitTerm(ctx context.Context) (context.Context, error) {
 	}
 }
 
-// lastRequest returns the index of the last request at or before an index. The FSM never sees Raft's own entries, so
-// that nobody can wait for those.
+// lastRequest returns the index of the last request at or before an index. Readers cannot wait for Raft's own entries, which never reach
+// the FSM.
 func (n *Node) lastRequest(index uint64) uint64 {
 	for ; index > 0; index-- {
 		var entry raft.Log

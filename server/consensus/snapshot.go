@@ -36,9 +36,8 @@ func (n *Node) SaveSnapshot(w io.Writer) error {
 	return nil
 }
 
-// RestoreSnapshot replaces the state of the whole cluster by what SaveSnapshot wrote, through the leader, and begins a
-// new incarnation. The members stay those of today. A snapshot that cannot be read whole, or is of another cluster,
-// changes nothing.
+// RestoreSnapshot replaces the cluster's state with the output of SaveSnapshot and begins a new incarnation. The current members and
+// revocations stay. A damaged snapshot, or one of another cluster, changes nothing.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	leader := n.Leader()
 	if leader == "" {
@@ -60,7 +59,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	for {
 		read, err := io.ReadFull(r, buf)
 		if read > 0 && stream.Send(&provisionrv1.SnapshotChunk{Data: buf[:read]}) != nil {
-			// The answer says why.
+			// CloseAndRecv returns the cause.
 			break
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -77,7 +76,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	return n.waitVersion(ctx, answer.GetVersion())
 }
 
-// RestoreLocal restores as the leader. The snapshot is first written down and tried, because Raft cannot turn back.
+// RestoreLocal restores a snapshot on the leader. It spools and validates the snapshot first, because Raft cannot undo a restore.
 func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Version, error) {
 	if err := n.VerifyLeader(ctx); err != nil {
 		return nil, err
@@ -95,7 +94,7 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 	if err != nil {
 		return nil, err
 	}
-	// Reads wait for log entries: this is the first one above those of the history that was left.
+	// Reads wait for a log entry, so commit one after the restore.
 	results, err := n.Propose(ctx, &raftlogv1.Request{
 		Caller:  &provisionrv1.Caller{Name: n.config.Name, Kind: "server"},
 		Command: &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: event}}},
@@ -109,15 +108,14 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 	return results[0].Version, n.waitVersion(ctx, results[0].Version)
 }
 
-// replace puts the snapshot of the file in the place of the state. What is proposed meanwhile waits, and meets the restored
-// state: in between it would be in neither, not even as what outlasts a restore.
+// replace restores the snapshot in the file. It holds back writes, which would otherwise be acknowledged and then lost.
 func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event, error) {
 	release, err := n.proposer.hold(ctx)
 	if err != nil {
 		return nil, raftError("restore the snapshot", err)
 	}
 	defer release()
-	// Another may have led since it began.
+	// Leadership may have changed during the upload.
 	if err := n.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
@@ -128,9 +126,8 @@ func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event,
 	return event, n.restore(meta, file)
 }
 
-// restore has Raft take the snapshot. Raft replaces this member's state first and then sends it to the others; if this
-// member stops leading in between, the others go on without it and its state is of no history at all. So that this is
-// never unnoticed, also not after a crash, a mark in the data directory lasts from before until a majority has it.
+// restore passes the snapshot to Raft, which replaces this member's state before it replicates it. If leadership is lost in between, this
+// member diverges from the others. A marker file that stays until a majority has the snapshot detects that, even after a crash.
 func (n *Node) restore(meta *raft.SnapshotMeta, file *os.File) error {
 	if n.alone() {
 		if err := n.raft.Load().Restore(meta, file, writeTimeout); err != nil {
@@ -161,7 +158,7 @@ func errInterrupted(dir string) *errs.Error {
 		WithHint("remove this server from the cluster, delete its data directory %s and let it join again; then repeat the restore", dir)
 }
 
-// spool writes a snapshot to a file on the disk of the data directory, which has no name: no crash leaves it behind.
+// spool writes a snapshot to an unlinked file in the data directory, so that a crash leaves nothing behind.
 func (n *Node) spool(r io.Reader) (*os.File, error) {
 	file, err := os.CreateTemp(n.config.DataDir, "restore-*.tmp")
 	if err != nil {

@@ -144,9 +144,9 @@ func syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// guarded turns what opening damaged files does, panics included, into an error with a remedy.
+// guarded converts errors and panics from damaged files into an error with a remedy.
 func guarded(what, path string, open func() error) (err error) {
-	// A file that is shorter than it says faults in its memory map.
+	// Reading a truncated file through its memory map faults.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -166,9 +166,12 @@ func guarded(what, path string, open func() error) (err error) {
 	return damaged(what, path, err)
 }
 
+const damagedHint = "if the other members are healthy, remove this one from the cluster, delete its data directory and let it join again; " +
+	"otherwise restore a snapshot into a new data directory: provisionr server restore"
+
 func damaged(what, path string, err error) *errs.Error {
 	return errs.New(errs.Internal, "cannot %s: %s is damaged: %w", what, path, err).
-		WithHint("where other members are well, remove this one from the cluster, delete its data directory and let it join again; else begin with a saved snapshot in a new data directory: provisionr server restore")
+		WithHint(damagedHint)
 }
 
 func diskError(what string, err error) *errs.Error {
@@ -191,7 +194,7 @@ func freeBytes(dir string) (uint64, error) {
 	return fs.Bavail * uint64(fs.Bsize), nil
 }
 
-// guardedLog refuses entries while the disk is nearly full, so that what must be written on the way down still can be.
+// guardedLog refuses entries while the disk is nearly full, which leaves room for votes and a clean shutdown.
 type guardedLog struct {
 	*logStore
 	dir     string
@@ -280,12 +283,12 @@ func (l *guardedLog) full() *errs.Error {
 	return errDiskFull(l.dir, free)
 }
 
-// seal returns the checksum that a log entry carries.
-func seal(data []byte) []byte {
+// checksum returns the CRC that a log entry carries.
+func checksum(data []byte) []byte {
 	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(data, castagnoli))
 }
 
 // intact reports whether an entry is as it was proposed. Entries of Raft itself carry no checksum.
 func intact(entry *raft.Log) bool {
-	return entry.Type != raft.LogCommand || string(entry.Extensions) == string(seal(entry.Data))
+	return entry.Type != raft.LogCommand || string(entry.Extensions) == string(checksum(entry.Data))
 }

@@ -14,7 +14,7 @@ import (
 // rpcTimeout bounds one Raft call on the network; a snapshot may take longer, by its size.
 const rpcTimeout = 5 * time.Second
 
-// streams is Raft's network: connections that others made and checked.
+// streams implements raft.StreamLayer over connections that package member has authenticated.
 type streams struct {
 	net.Listener
 	node *Node
@@ -48,8 +48,8 @@ func (n *Node) memberAt(target raft.ServerAddress) string {
 	return ""
 }
 
-// await waits for a future of Raft, which knows no context. Raft never answers some futures that a shutdown overtakes,
-// so that nobody may wait for the goroutine.
+// await waits for a Raft future or the end of ctx. Its goroutine is not joined, because Raft never completes some futures during a
+// shutdown.
 func (n *Node) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
@@ -72,7 +72,7 @@ func kindOfRaft(err error) errs.Kind {
 		raft.ErrEnqueueTimeout, raft.ErrLeader:
 		return errs.Unavailable
 	case raft.ErrAbortedByRestore:
-		// Not to be repeated without a look at the restored state.
+		// The caller must look at the restored state before it retries.
 		return errs.Conflict
 	case raft.ErrCantBootstrap:
 		return errs.Exists
@@ -80,8 +80,8 @@ func kindOfRaft(err error) errs.Kind {
 	return errs.KindOf(err)
 }
 
-// elsewhere reports whether another leader may take what this member could not.
-func elsewhere(err error) bool {
+// retryable reports whether another leader might accept the request.
+func retryable(err error) bool {
 	switch err {
 	case raft.ErrNotLeader, raft.ErrLeadershipLost, raft.ErrLeadershipTransferInProgress, raft.ErrRaftShutdown, raft.ErrEnqueueTimeout:
 		return true

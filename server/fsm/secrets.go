@@ -41,7 +41,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	case present == nil && count(a.Secrets(), maxSecrets) >= maxSecrets:
 		return errs.New(errs.Exhausted, "there are %d secrets, which is the limit", maxSecrets)
 	}
-	// Labels and annotations are no part of a value.
+	// Setting a value keeps the labels and annotations.
 	if present != nil {
 		m.Labels, m.Annotations = present.GetMetadata().GetLabels(), present.GetMetadata().GetAnnotations()
 	}
@@ -79,7 +79,7 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 	return nil
 }
 
-// reseal replaces ciphertexts by those that another data key made of the same values.
+// reseal replaces secrets' ciphertexts with ones made with a new data key.
 func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secret) *errs.Error {
 	for _, wanted := range secrets {
 		name := clip(wanted.GetMetadata().GetName(), maxName)

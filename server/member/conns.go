@@ -27,8 +27,7 @@ const (
 
 // ConnsConfig says how to reach members.
 type ConnsConfig struct {
-	// TLS returns the configuration to dial a member with a protocol; it must believe that member's certificate alone.
-	// An empty name stands for any member: Raft dials one whose name it does not know yet. Required.
+	// TLS returns a configuration that accepts only the named member, or any member for an empty name. Required.
 	TLS func(member, protocol string) (*tls.Config, error)
 	// Address returns host:port of a member's port 7445, or "" where it is not known. It is asked at every dial. Required.
 	Address func(member string) string
@@ -36,7 +35,7 @@ type ConnsConfig struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Conns holds one gRPC connection to each member that was asked for, made again by itself after a loss.
+// Conns holds one gRPC connection per member. Each is opened on demand and reconnects automatically.
 type Conns struct {
 	config ConnsConfig
 
@@ -73,7 +72,7 @@ func (c *Conns) Conn(_ context.Context, member string) (*grpc.ClientConn, error)
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			address := c.config.Address(member)
 			if address == "" {
-				// It was removed meanwhile. Not NotFound: gRPC makes calls fail with Internal where dialing fails otherwise.
+				// The member was removed. gRPC would turn NotFound from a dialer into Internal.
 				return nil, errs.New(errs.Unavailable, "the address of server %s is not known any more", member)
 			}
 			return c.dial(ctx, member, address, ProtocolGRPC)
@@ -114,7 +113,7 @@ func (c *Conns) dial(ctx context.Context, member, address, protocol string) (net
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
-		return nil, errs.New(errs.Unavailable, "cannot make sure that server %s is at %s: %w", member, address, err)
+		return nil, errs.New(errs.Unavailable, "cannot verify that server %s is at %s: %w", member, address, err)
 	}
 	if got := conn.ConnectionState().NegotiatedProtocol; got != protocol {
 		_ = conn.Close()

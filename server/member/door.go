@@ -11,11 +11,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// OnlyMembers returns options by which a server made with [NewServer] refuses callers whose certificates the function refuses, as
-// that of a server that was removed. TLS has verified the certificate by then.
+// OnlyMembers returns options for [NewServer] that reject callers, such as removed servers, whose verified certificate admits refuses.
 //
-// Raft's own streams are not asked: a member that lags behind must take entries of a leader that it has not heard of. What they are
-// asked is [ListenerConfig.Removed].
+// Raft streams are checked only by [ListenerConfig.Removed], because a lagging member must accept a leader that it has no record of.
 func OnlyMembers(admits func(*x509.Certificate) error) []grpc.ServerOption {
 	check := func(ctx context.Context) error {
 		if p, ok := peer.FromContext(ctx); ok {
@@ -23,7 +21,7 @@ func OnlyMembers(admits func(*x509.Certificate) error) []grpc.ServerOption {
 				return admits(info.State.PeerCertificates[0])
 			}
 		}
-		return errs.New(errs.Unauthenticated, "who calls has no certificate")
+		return errs.New(errs.Unauthenticated, "the caller has no certificate")
 	}
 	return []grpc.ServerOption{
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {

@@ -20,7 +20,7 @@ const (
 	ProtocolGRPC = "h2"
 )
 
-// Bounds of what connects.
+// Bounds of incoming connections.
 const (
 	// maxHandshakes is how many connections may be in their TLS handshake or wait for their server. More wait in the kernel's queue.
 	maxHandshakes    = 128
@@ -44,7 +44,6 @@ type Listener struct {
 	inner net.Listener
 	tls   *tls.Config
 	log   *slog.Logger
-	// removed is that of the configuration.
 	removed func(*x509.Certificate) bool
 
 	raft, grpc *alpn.Queue
@@ -53,7 +52,7 @@ type Listener struct {
 
 	mu     sync.Mutex
 	closed bool
-	// open are the connections that are not closed, with the certificate of who opened them once they are past their handshake.
+	// open maps each open connection to its peer's certificate, which is nil until the handshake ends.
 	open map[*link]*x509.Certificate
 }
 

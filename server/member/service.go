@@ -16,8 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/alpn"
 )
 
-// Consensus does what the leader does for other members. Methods named Local are refused with Unavailable by a
-// member that does not lead: the caller finds the new leader itself.
+// Consensus serves other members' requests. On a follower, the methods named Local return Unavailable, and the caller finds the leader.
 type Consensus interface {
 	ProposeLocal(ctx context.Context, requests []*raftlogv1.Request) ([]*memberv1.Result, error)
 	ReadIndexLocal(ctx context.Context, verify bool) (uint64, error)
@@ -29,10 +28,9 @@ type Consensus interface {
 	Committed() *memberv1.LogPosition
 }
 
-// Sessions are the agents connected to this member. Unlike what callers of the API use, Exec, Verify and Ask reach only
-// them and never go on to another member.
+// Sessions are the agents connected to this member. Exec, Verify and Ask are never forwarded to another member.
 type Sessions interface {
-	// Sessions answers the ids of connected machines and a revision that changes with them, never 0.
+	// Sessions returns the IDs of the connected machines, and a non-zero revision that changes with them.
 	Sessions() (revision uint64, machines []string)
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
 	Verify(ctx context.Context, machineID string) error
@@ -181,7 +179,7 @@ func (s *Service) Ask(ctx context.Context, req *memberv1.AskRequest) (*agentv1.A
 	return s.sessions.Ask(ctx, req.GetMachineId(), req.GetAsk())
 }
 
-// within bounds ctx by what a request says, if it does.
+// within applies a request's optional timeout.
 func within(ctx context.Context, wait *durationpb.Duration) (context.Context, context.CancelFunc) {
 	if wait.IsValid() && wait.AsDuration() > 0 {
 		return context.WithTimeout(ctx, wait.AsDuration())

@@ -21,7 +21,7 @@ func (k *MemberKey) GoString() string { return k.String() }
 
 func kem() hpke.KEM { return hpke.DHKEM(ecdh.X25519()) }
 
-// NewMemberKey makes a key that is on no disk.
+// NewMemberKey generates a key without storing it.
 func NewMemberKey() (*MemberKey, error) {
 	private, err := kem().GenerateKey()
 	if err != nil {
@@ -50,7 +50,7 @@ func OpenMemberKey(path string) (*MemberKey, error) {
 	return &MemberKey{private: private}, nil
 }
 
-// Public is what goes into the member's record.
+// Public returns the public key, for the member's record.
 func (k *MemberKey) Public() []byte { return k.private.PublicKey().Bytes() }
 
 // Wrap encrypts the ring for the member with the public sealing key, for use in the cluster only.

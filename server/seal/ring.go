@@ -24,7 +24,7 @@ type dataKey struct {
 	key     [keySize]byte
 }
 
-// Ring is the cluster's data keys in plain, newest first. It is immutable.
+// Ring holds the cluster's unencrypted data keys, newest first. It is immutable.
 type Ring struct {
 	keys []dataKey
 }
@@ -98,7 +98,7 @@ func (r *Ring) Open(purpose string, sealed []byte) ([]byte, error) {
 		}
 		return plain, nil
 	}
-	return nil, errs.New(errs.Internal, "cannot open sealed %s: data key %d is not at hand", purpose, version)
+	return nil, errs.New(errs.Internal, "cannot open sealed %s: data key %d is not available", purpose, version)
 }
 
 func (k *dataKey) aead() (cipher.AEAD, error) {

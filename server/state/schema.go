@@ -73,7 +73,7 @@ type NameOwner struct {
 	Owner string
 }
 
-// meta holds what is counted beside the tables, so that it commits and aborts with them.
+// meta holds the version and counters, which commit and abort with the tables.
 type meta struct {
 	version                   *provisionrv1.Version
 	events, applied, machines int

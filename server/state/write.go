@@ -9,9 +9,8 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Put inserts or replaces a row of any table that has a message type of its own. The row belongs to the store then. A zone is
-// whole, and has the names of its records from then on: whether they are another's is for [Tx.ClaimName] to say before.
-// Events, applied requests, names, the cluster and its key have methods of their own.
+// Put inserts or replaces a row, which the caller must not modify afterwards. A zone must include its records; check their names with
+// [Tx.ClaimName] first. Events, applied requests, names, the cluster and its key have methods of their own.
 func (tx *Tx) Put(row any) {
 	t, ok := tableOf(row)
 	if !ok {
@@ -103,8 +102,8 @@ func tableOf(row any) (Table, bool) {
 	return 0, false
 }
 
-// PutCluster replaces the cluster record. It holds the index of the last change of names: what else the transaction writes is
-// remembered for [Store.Changes].
+// PutCluster replaces the cluster record, which holds the index of the last DNS change. It also makes the transaction's rows available to
+// [Store.Changes].
 func (tx *Tx) PutCluster(c *provisionrv1.Cluster) {
 	tx.named = true
 	tx.insert(TableCluster, &singleton{"cluster", c})
@@ -158,7 +157,7 @@ func (tx *Tx) ClaimName(n NameOwner) *NameOwner {
 	return nil
 }
 
-// ReleaseName gives a name back if it is the owner's. Those of static records go with them.
+// ReleaseName frees a name if this owner holds it. A static record's name is freed by deleting the record.
 func (tx *Tx) ReleaseName(n NameOwner) {
 	if held := tx.claimedName(n.Zone, n.Name); held != nil && *held == n {
 		tx.remove(tableNames, held)
