@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// conns counts the TCP connections, so that none is opened beyond the bounds.
+// conns enforces the limits on TCP connections.
 type conns struct {
 	max int
 
 	mu sync.Mutex
-	// open counts all, unknown those of unknown sources, which leave a quarter to known ones.
+	// open counts all connections. unknown counts those from unknown sources, which may use three quarters of max.
 	open, unknown int
-	// of counts those of each network of unknown sources, which may have a quarter of all.
+	// of counts the connections of each unknown network, which may use a quarter of max.
 	of map[netip.Prefix]int
 }
 
-// add reports whether one more connection of a source may be open, and counts it.
+// add counts a new connection, or returns false if a limit is reached.
 func (c *conns) add(from netip.Addr, known bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +47,7 @@ func (c *conns) remove(from netip.Addr, known bool) {
 	}
 }
 
-// scarce reports whether there are few left: then idle ones have to make room.
+// scarce reports whether so few connections are left that idle ones should be closed early.
 func (c *conns) scarce() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

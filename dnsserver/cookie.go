@@ -23,8 +23,7 @@ const cookieVersion = 1
 // secrets are the keys of server cookies: the first signs, and both verify. A zero key is unset.
 type secrets [2][16]byte
 
-// check reports whether a cookie option has a server cookie that one of our servers gave that client at that address.
-// Fresh says that the client may go on using it.
+// check reports whether a cookie option has a valid server cookie for the client's address. fresh means that it needs no renewal.
 func (s *secrets) check(cookie []byte, client netip.Addr, now uint32) (valid, fresh bool) {
 	if len(cookie) != clientCookie+serverCookie || cookie[clientCookie] != cookieVersion {
 		return false, false
@@ -43,8 +42,8 @@ func (s *secrets) check(cookie []byte, client netip.Addr, now uint32) (valid, fr
 	return false, false
 }
 
-// give appends the whole cookie option's value for a client: its own cookie and a new one of ours.
-func (s *secrets) give(dst, cookie []byte, client netip.Addr, now uint32) []byte {
+// appendCookie appends the value of a cookie option: the client's cookie and a new server cookie.
+func (s *secrets) appendCookie(dst, cookie []byte, client netip.Addr, now uint32) []byte {
 	start := len(dst)
 	dst = append(append(dst, cookie[:clientCookie]...), cookieVersion, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, now)

@@ -33,7 +33,7 @@ func TestCookieVectors(t *testing.T) {
 		copy(s[0][:], unhex(t, c.now))
 		copy(s[1][:], unhex(t, c.before))
 		client := netip.MustParseAddr(c.client)
-		got := s.give(nil, unhex(t, c.asked), client, c.at)
+		got := s.appendCookie(nil, unhex(t, c.asked), client, c.at)
 		if want := unhex(t, c.asked+c.given); !bytes.Equal(got, want) {
 			t.Errorf("%s: %x, want %x", name, got, want)
 		}
@@ -83,5 +83,5 @@ func TestCookieCheck(t *testing.T) {
 // zeroKeyCookie is what anybody can make for a server that has no secret.
 func zeroKeyCookie(t *testing.T) string {
 	var none secrets
-	return hex.EncodeToString(none.give(nil, unhex(t, "2464c4abcf10c957"), netip.MustParseAddr("198.51.100.100"), 1559731985))
+	return hex.EncodeToString(none.appendCookie(nil, unhex(t, "2464c4abcf10c957"), netip.MustParseAddr("198.51.100.100"), 1559731985))
 }

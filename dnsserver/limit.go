@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// kind is what answers are counted as for one source; each has a limit of its own.
+// kind is a class of responses with its own rate limit.
 type kind uint8
 
 const (
@@ -18,25 +18,25 @@ const (
 	kindSlow
 )
 
-// permit is what a limiter says of one answer.
+// permit is the limiter's decision on one response.
 type permit uint8
 
 const (
 	permitAnswer permit = iota
-	// permitSlip: answer so little that only a real client gains by it.
+	// permitSlip allows a minimal response, which is useless for amplification.
 	permitSlip
 	permitNone
 )
 
 const (
-	// slip is how many answers beyond the limit there are to one that still goes out, truncated.
+	// One in slip responses above the limit is still sent, truncated.
 	slip = 2
-	// ways is how many sources share a line of the table, which is a cache line; lines is the number of those.
+	// The table is set-associative: lines cache lines of ways entries each.
 	ways  = 8
 	lines = 4096
 )
 
-// Fields of an entry: whom it counts, in which second, and how many answers.
+// An entry packs a source's tag, a second and a count.
 const (
 	countBits  = 24
 	countMax   = 1<<countBits - 1
@@ -45,16 +45,15 @@ const (
 	tagShift   = countBits + secondBits
 )
 
-// limiter counts answers per second to a source network (IPv4 /24, IPv6 /56) and kind: response rate limiting, so that
-// forged sources are not flooded through us. Where more networks ask than it has room for, it remembers those that
-// ask most. It takes no locks; a count that is lost between two cores does not matter.
+// limiter implements response rate limiting per source network (IPv4 /24, IPv6 /56) and kind, so that the server cannot flood a spoofed
+// address. When the table is full, it keeps the busiest networks. It takes no locks, and tolerates lost updates.
 type limiter struct {
 	seed  maphash.Seed
 	limit uint64
 	table [lines][ways]atomic.Uint64
 }
 
-// newLimiter makes a limiter of perSecond answers; nil, which limits nothing, for none.
+// newLimiter returns nil, which means no limit, unless perSecond is positive.
 func newLimiter(perSecond int) *limiter {
 	if perSecond <= 0 {
 		return nil
@@ -62,20 +61,19 @@ func newLimiter(perSecond int) *limiter {
 	return &limiter{seed: maphash.MakeSeed(), limit: uint64(min(perSecond, countMax-1))}
 }
 
-// account counts the answers of one kind to one source in one second. Its entry is found once and written once, however many
-// these are.
+// account counts responses of one kind to one source in one second, with a single lookup and a single write of the table entry.
 type account struct {
 	entry *atomic.Uint64
-	// head is the entry's without a count; before were counted when it was opened, and more since.
+	// head is the entry without its count. before is the count when the account was opened, and more the count since.
 	head, before, more uint64
 }
 
-// open returns the account of answers in a second of any clock that goes forward.
+// open returns the account for a second, which may come from any clock that moves forward.
 func (l *limiter) open(b bucket, k kind, second uint32) account {
 	// Kinds differ in the line and in the tag.
 	hash := uint64(b) ^ uint64(k)*0x9e3779b97f4a7c15
 	line := &l.table[hash%lines]
-	// The head of an entry of this source in this second; a zero word must not look like one.
+	// The tag is never zero, so that an unused entry does not match.
 	tag := hash>>tagShift | 1
 	a := account{head: tag<<tagShift | uint64(second&secondMask)<<countBits}
 	lowest := uint64(1<<64 - 1)
@@ -86,7 +84,7 @@ func (l *limiter) open(b bucket, k kind, second uint32) account {
 			a.entry, a.before = entry, a.counted(word)
 			return a
 		}
-		// Entries of other seconds are worth nothing any more.
+		// Entries of other seconds are evicted first.
 		weight := word & countMax
 		if (word^a.head)>>countBits&secondMask != 0 {
 			weight = 0
@@ -98,7 +96,7 @@ func (l *limiter) open(b bucket, k kind, second uint32) account {
 	return a
 }
 
-// counted returns how many answers of the account's an entry's word has.
+// counted returns an entry's count if it belongs to this account, and otherwise 0.
 func (a *account) counted(word uint64) uint64 {
 	if word>>countBits == a.head>>countBits {
 		return word & countMax
@@ -106,8 +104,8 @@ func (a *account) counted(word uint64) uint64 {
 	return 0
 }
 
-// take counts an answer.
-func (l *limiter) take(a *account) permit {
+// charge counts a response and decides whether to send it.
+func (l *limiter) charge(a *account) permit {
 	a.more++
 	n := min(a.before+a.more, countMax)
 	switch over := n - l.limit; {
@@ -119,7 +117,7 @@ func (l *limiter) take(a *account) permit {
 	return permitNone
 }
 
-// close adds what was counted to the entry, if there is one, and to what others have counted meanwhile.
+// close adds an open account's count to its entry, on top of what other readers have added meanwhile.
 func (a *account) close() {
 	if a.entry != nil {
 		a.entry.Store(a.head | min(a.counted(a.entry.Load())+a.more, countMax))
@@ -127,7 +125,7 @@ func (a *account) close() {
 	}
 }
 
-// The networks that one who asks is taken to have, in bits: what counts for one of its addresses counts for all.
+// Prefix lengths by which sources are grouped.
 const (
 	network4 = 24
 	network6 = 56
@@ -143,10 +141,9 @@ func networkOf(source netip.Addr) netip.Prefix {
 	return prefix
 }
 
-// bucket is what the answers to a source are counted in: its network, as a hash.
+// bucket is the hash of a source's network.
 type bucket uint64
 
-// bucket returns what answers to a source are counted in.
 func (l *limiter) bucket(source netip.Addr) bucket {
 	if l == nil {
 		return 0

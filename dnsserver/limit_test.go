@@ -26,7 +26,7 @@ func permits(l *limiter, from netip.Addr, k kind, second uint32, n int) (got [3]
 func one(l *limiter, from netip.Addr, k kind, second uint32) permit {
 	a := l.open(l.bucket(from), k, second)
 	defer a.close()
-	return l.take(&a)
+	return l.charge(&a)
 }
 
 func TestLimit(t *testing.T) {
@@ -97,14 +97,14 @@ func TestAccounts(t *testing.T) {
 	for range 2 {
 		one, two := l.open(b, kindPositive, 3), l.open(b, kindPositive, 3)
 		for range 30 {
-			if l.take(&one) != permitAnswer || l.take(&two) != permitAnswer {
+			if l.charge(&one) != permitAnswer || l.charge(&two) != permitAnswer {
 				t.Fatal("limited")
 			}
 		}
 		one.close()
 		two.close()
 	}
-	if a := l.open(b, kindPositive, 3); a.before != 120 || l.take(&a) == permitAnswer {
+	if a := l.open(b, kindPositive, 3); a.before != 120 || l.charge(&a) == permitAnswer {
 		t.Errorf("%d answers were counted, not 120", a.before)
 	}
 }

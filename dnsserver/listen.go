@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketBuffer is the size asked for each UDP socket's queues, in octets; the kernel may give less
-// (net.core.rmem_max, unless we may exceed it). It rides out a scheduling delay of some milliseconds.
+// socketBuffer is the requested size of each UDP socket's buffers, in octets. It absorbs a scheduling delay of a few milliseconds. Without
+// CAP_NET_ADMIN the kernel caps it at net.core.rmem_max.
 const socketBuffer = 2 << 20
 
 // listener is the sockets of one address: a UDP socket for each reader, among which the kernel spreads clients.
@@ -45,9 +45,8 @@ func (s *Server) listen(ctx context.Context) (listeners []*listener, err error) 
 	return listeners, nil
 }
 
-// open opens all sockets of an address. With port 0 the kernel picks for TCP; that UDP has the same one free is likely
-// but not certain, so it is tried a few times. TCP comes first: its port cannot be shared, so that a second server fails
-// here instead of taking half of the queries.
+// open opens all sockets of an address. TCP comes first because its port cannot be shared, so a second server fails instead of receiving
+// half of the queries. With port 0, the chosen TCP port may be taken for UDP, so it tries several times.
 func open(ctx context.Context, addr netip.AddrPort, readers int) (*listener, error) {
 	for range 8 {
 		var lc net.ListenConfig
@@ -106,7 +105,7 @@ func tune(fd int, shared, wildcard bool) error {
 	}
 	for _, o := range []struct{ force, plain int }{{unix.SO_RCVBUFFORCE, unix.SO_RCVBUF}, {unix.SO_SNDBUFFORCE, unix.SO_SNDBUF}} {
 		if unix.SetsockoptInt(fd, unix.SOL_SOCKET, o.force, socketBuffer) != nil {
-			// Smaller buffers lose more in bursts, no more.
+			// Smaller buffers only lose more packets in bursts.
 			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, o.plain, socketBuffer)
 		}
 	}

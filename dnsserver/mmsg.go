@@ -11,13 +11,12 @@ import (
 )
 
 const (
-	// batchSize is how many messages one system call reads or writes at most. Twice as many save few system calls and
-	// touch twice as much memory between the halves of each message's way through the kernel: that is slower.
+	// batchSize bounds the messages of one system call. Doubling it is slower: it saves few calls, and doubles the memory touched between
+	// receiving a query and sending its answer.
 	batchSize = 32
-	// maxQuery is the largest query over UDP that is read, in octets; more than we say that we take (zone.MaxUDP).
+	// maxQuery bounds a UDP query, in octets. It exceeds the advertised zone.MaxUDP.
 	maxQuery = 1536
-	// stride is the distance of two queries in memory. That it is an odd number of cache lines spreads their heads over
-	// the whole cache.
+	// stride is the distance between queries in memory. An odd number of cache lines spreads their headers over all cache sets.
 	stride = maxQuery + 64
 	// controlSize holds the control messages with the packet's destination: a socket of both families gets two.
 	controlSize = 128
@@ -36,13 +35,13 @@ type batch struct {
 	receivedParts, answerPart [batchSize]unix.Iovec
 	names                     [batchSize]unix.RawSockaddrInet6
 	in, control               []byte
-	// out holds the answers behind one another, so that short ones touch little memory.
+	// out holds the answers contiguously, so that short ones touch little memory.
 	out    []byte
 	used   int
 	queued int
 }
 
-// newBatch makes the buffers of one reader; wildcard has packets come with the address that they were sent to.
+// newBatch allocates one reader's buffers. With wildcard, it also receives each packet's destination address.
 func newBatch(wildcard bool) *batch {
 	b := &batch{in: make([]byte, batchSize*stride), out: make([]byte, batchSize*zone.MaxUDP)}
 	if wildcard {
@@ -65,7 +64,7 @@ func newBatch(wildcard bool) *batch {
 	return b
 }
 
-// reset readies the first n places for another read and forgets the answers.
+// reset prepares the first n slots for another read and discards the answers.
 func (b *batch) reset(n int) {
 	for i := range n {
 		h := &b.received[i].hdr
@@ -86,13 +85,13 @@ func (b *batch) read(fd int) (int, unix.Errno) {
 	return int(n), 0
 }
 
-// query returns a message that was read, and whether it was longer.
+// query returns a received message, and whether it was truncated.
 func (b *batch) query(i int) (msg []byte, cut bool) {
 	m := &b.received[i]
 	return b.in[i*stride : i*stride+int(m.n)], m.hdr.Flags&unix.MSG_TRUNC != 0
 }
 
-// source returns who sent a message, IPv4 as such also where the socket takes both families.
+// source returns a message's sender, with IPv4 addresses unmapped.
 func (b *batch) source(i int) netip.AddrPort {
 	name := &b.names[i]
 	if name.Family == unix.AF_INET {
@@ -126,7 +125,7 @@ func (b *batch) answer(i int, msg []byte) {
 	b.queued++
 }
 
-// write sends queued answers from the given one on, without waiting, and returns how many went.
+// write sends the queued answers from an index on, without blocking, and returns how many were sent.
 func (b *batch) write(fd, from int) (int, unix.Errno) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_SENDMMSG, uintptr(fd), uintptr(unsafe.Pointer(&b.answers[from])), uintptr(b.queued-from), unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {
@@ -135,8 +134,8 @@ func (b *batch) write(fd, from int) (int, unix.Errno) {
 	return int(n), 0
 }
 
-// take returns a packet of its own memory for an answer that takes longer.
-func (b *batch) take(i int, from netip.AddrPort) packet {
+// detach copies a message out of the batch, to be answered asynchronously.
+func (b *batch) detach(i int, from netip.AddrPort) packet {
 	msg, _ := b.query(i)
 	p := packet{from: from, name: b.names[i], nameLen: b.received[i].hdr.Namelen, data: append([]byte(nil), msg...)}
 	if b.control != nil {
@@ -147,13 +146,13 @@ func (b *batch) take(i int, from netip.AddrPort) packet {
 	return p
 }
 
-// packet is a query that waits for its answer, with the way back.
+// packet is a pending query with its return address.
 type packet struct {
 	from          netip.AddrPort
 	name          unix.RawSockaddrInet6
 	nameLen       uint32
 	control, data []byte
-	// max and options are what its answer may be made of.
+	// max and options are the size limit and EDNS options of its answer.
 	max     int
 	options []byte
 }
@@ -172,9 +171,8 @@ func (p *packet) send(fd int, msg []byte) unix.Errno {
 	return errno
 }
 
-// anyInterface makes control messages that said where a packet arrived (ip(7) IP_PKTINFO, RFC 3542 section 6.1) into
-// ones that say from which of our addresses to answer, by whichever way is right: only link-local addresses mean
-// something on one interface alone.
+// anyInterface clears the interface index in received control messages (ip(7) IP_PKTINFO, RFC 3542 section 6.1), so that they select only
+// the answer's source address and routing selects the interface. Link-local addresses keep their interface.
 func anyInterface(control []byte) {
 	for len(control) >= unix.SizeofCmsghdr {
 		h := (*unix.Cmsghdr)(unsafe.Pointer(&control[0]))

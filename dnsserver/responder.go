@@ -7,7 +7,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// amplification is how many times as large as the query an answer over UDP may be where its source may be forged.
+// amplification bounds a UDP answer to a possibly spoofed source, as a multiple of the query's size.
 const amplification = 3
 
 const flagTC = 0x02
@@ -27,22 +27,22 @@ const (
 type responder struct {
 	s   *Server
 	tcp bool
-	// set, unix and secrets are those of the batch, asker who sent the last query of it.
+	// set, unix and secrets are fixed for a batch. client sent its latest query.
 	set     *zone.Set
 	unix    uint32
 	secrets secrets
-	asker   asker
-	// trusted says of the query that its source is not forged, or is allowed to be.
+	client  client
+	// trusted is true if the query's source is verified or in a known network.
 	trusted bool
 	query   *zone.Query
 	reply   zone.Reply
-	// options is the memory of reply's.
+	// options backs reply.Options.
 	options [128]byte
 	tally   tally
 }
 
-// asker is what is known of a source. One that asks much is looked up once in a batch.
-type asker struct {
+// client caches the state of a source, so that consecutive queries from it need only one lookup.
+type client struct {
 	addr  netip.Addr
 	known bool
 	// bucket is where the limiter counts its answers, accounts the counts of the batch.
@@ -50,15 +50,15 @@ type asker struct {
 	accounts [kindSlow + 1]account
 }
 
-// refresh takes up the zones, time and secrets of now.
+// refresh loads the current zones, time and cookie secrets.
 func (r *responder) refresh(now time.Time) {
-	r.set, r.unix, r.asker.addr = r.s.set.Load(), uint32(now.Unix()), netip.Addr{}
+	r.set, r.unix, r.client.addr = r.s.set.Load(), uint32(now.Unix()), netip.Addr{}
 	if r.s.cfg.Cookies != nil {
 		r.secrets = r.s.cfg.Cookies()
 	}
 }
 
-// respond appends the answer to a parsed message to dst, or says what else it takes. A message that was cut is malformed.
+// respond appends the answer to a parsed message to dst, or returns the slow step that it needs. A truncated message is malformed.
 func (r *responder) respond(dst []byte, query *zone.Query, verdict zone.Verdict, cut bool, from netip.Addr) ([]byte, step) {
 	r.tally[statQueries]++
 	r.query = query
@@ -66,11 +66,11 @@ func (r *responder) respond(dst []byte, query *zone.Query, verdict zone.Verdict,
 		r.tally[statIgnored]++
 		return dst, stepDone
 	}
-	if from != r.asker.addr {
-		r.settle()
-		r.asker.addr, r.asker.known, r.asker.bucket = from, r.s.known(from), r.s.limiter.bucket(from)
+	if from != r.client.addr {
+		r.closeAccounts()
+		r.client.addr, r.client.known, r.client.bucket = from, r.s.known(from), r.s.limiter.bucket(from)
 	}
-	genuine := r.meet()
+	genuine := r.prepareReply()
 	switch {
 	case cut:
 		return r.fail(dst, zone.FormatError), stepDone
@@ -108,38 +108,38 @@ func (r *responder) permit(k kind) permit {
 	if r.s.limiter == nil {
 		return permitAnswer
 	}
-	a := &r.asker.accounts[k]
+	a := &r.client.accounts[k]
 	if a.entry == nil {
-		*a = r.s.limiter.open(r.asker.bucket, k, r.unix)
+		*a = r.s.limiter.open(r.client.bucket, k, r.unix)
 	}
-	return r.s.limiter.take(a)
+	return r.s.limiter.charge(a)
 }
 
-// settle reports all answers so far to the rate limiter.
-func (r *responder) settle() {
-	for i := range r.asker.accounts {
-		r.asker.accounts[i].close()
+// closeAccounts reports all answers so far to the rate limiter.
+func (r *responder) closeAccounts() {
+	for i := range r.client.accounts {
+		r.client.accounts[i].close()
 	}
 }
 
-// meet finds out what the source may get, and makes the options of the answer. It reports whether the query has a valid
-// server cookie.
-func (r *responder) meet() (genuine bool) {
+// prepareReply decides whether the source is trusted, and sets the answer's size limit and options. It reports whether the query has a
+// valid server cookie.
+func (r *responder) prepareReply() (genuine bool) {
 	options := r.options[:0]
 	if cookie := r.query.Cookie(); cookie != nil && r.hasCookies() {
 		var fresh bool
-		genuine, fresh = r.secrets.check(cookie, r.asker.addr, r.unix)
+		genuine, fresh = r.secrets.check(cookie, r.client.addr, r.unix)
 		options = appendOption(options, zone.OptionCookie, clientCookie+serverCookie)
 		if fresh {
 			options = append(options, cookie...)
 		} else {
-			options = r.secrets.give(options, cookie, r.asker.addr, r.unix)
+			options = r.secrets.appendCookie(options, cookie, r.client.addr, r.unix)
 		}
 	}
 	if genuine {
 		r.tally[statCookies]++
 	}
-	r.trusted = r.tcp || genuine || r.asker.known
+	r.trusted = r.tcp || genuine || r.client.known
 	switch {
 	case r.tcp:
 		r.reply.Max = zone.MaxMessage
@@ -153,7 +153,7 @@ func (r *responder) meet() (genuine bool) {
 	if !r.trusted {
 		r.reply.Max = min(r.reply.Max, amplification*size)
 	}
-	// A courtesy, which must not cost the answer its room.
+	// The NSID is optional, and must not displace the answer.
 	if id := r.s.cfg.ID; id != "" && r.query.NSID() && (r.trusted || len(options)+optionHeader+len(id) <= size) {
 		options = append(appendOption(options, zone.OptionNSID, len(id)), id...)
 	}
@@ -178,7 +178,7 @@ func (r *responder) failure(genuine bool) zone.Rcode {
 	return zone.Success
 }
 
-// foreign is for questions about names that no zone has.
+// foreign handles a name outside all zones.
 func (r *responder) foreign(dst []byte) ([]byte, step) {
 	if r.s.cfg.Fallback == nil {
 		return r.explain(dst, zone.Refused, errorNotAuthoritative), stepDone
@@ -186,7 +186,7 @@ func (r *responder) foreign(dst []byte) ([]byte, step) {
 	return r.slow(dst, stepFallback)
 }
 
-// special is for what is more than a question.
+// special handles transfers, NOTIFY and TSIG-signed messages.
 func (r *responder) special(dst []byte) ([]byte, step) {
 	switch {
 	case r.s.cfg.Special != nil:
@@ -197,20 +197,19 @@ func (r *responder) special(dst []byte) ([]byte, step) {
 	return r.explain(dst, zone.Refused, errorProhibited), stepDone
 }
 
-// online is for what has to be signed first. That costs so much that who is no known source gets only so many of it, even
-// where it is where it says.
+// online handles a query that needs signing. That is expensive, so unknown sources are rate limited even if they are verified.
 func (r *responder) online(dst []byte) ([]byte, step) {
 	if r.s.cfg.Online == nil {
 		return r.fail(dst, zone.ServerFailure), stepDone
 	}
-	if r.trusted && !r.asker.known && r.permit(kindSlow) != permitAnswer {
+	if r.trusted && !r.client.known && r.permit(kindSlow) != permitAnswer {
 		r.tally[statLimited]++
 		return r.fail(dst, zone.ServerFailure), stepDone
 	}
 	return r.slow(dst, stepOnline)
 }
 
-// slow limits what costs more than a look-up before it costs it.
+// slow applies the rate limit before an expensive step.
 func (r *responder) slow(dst []byte, next step) ([]byte, step) {
 	if !r.trusted {
 		switch r.permit(kindSlow) {
@@ -242,7 +241,7 @@ func (r *responder) fail(dst []byte, code zone.Rcode) []byte {
 	return r.limit(r.query.Refuse(dst, code, &r.reply), start, kindError)
 }
 
-// limit keeps back the answer that starts at start, where its source has had enough of that kind.
+// limit drops or truncates the answer at dst[start:] if its source exceeds the rate limit.
 func (r *responder) limit(dst []byte, start int, k kind) []byte {
 	if r.trusted {
 		return dst
@@ -257,8 +256,7 @@ func (r *responder) limit(dst []byte, start int, k kind) []byte {
 	return dst
 }
 
-// slip answers what makes a real client come back by a way that cannot be forged: with the cookie that it is given
-// (RFC 7873 section 5.2.3), or over TCP.
+// slip makes a genuine client retry in a way that cannot be spoofed: with a server cookie (RFC 7873 section 5.2.3), or over TCP.
 func (r *responder) slip(dst []byte) []byte {
 	r.tally[statSlipped]++
 	if r.query.Cookie() != nil && r.hasCookies() {

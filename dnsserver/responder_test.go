@@ -270,7 +270,7 @@ func TestSourcesInTurn(t *testing.T) {
 		return msg
 	}
 	client := []byte("12345678")
-	cookie := r.secrets.give(nil, client, unknown, r.unix)
+	cookie := r.secrets.appendCookie(nil, client, unknown, r.unix)
 	for round := range 2 * limit {
 		for i, c := range []struct {
 			from    netip.Addr

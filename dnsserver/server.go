@@ -128,7 +128,6 @@ func (s *Server) Use(set *zone.Set) { s.set.Store(set) }
 // Current returns the zones being served, or nil before the first Set.
 func (s *Server) Current() *zone.Set { return s.set.Load() }
 
-// known reports whether a source's network is one where sources are not forged.
 func (s *Server) known(source netip.Addr) bool { return s.cfg.Known == nil || s.cfg.Known(source) }
 
 // Ready is closed when all listeners are open.
@@ -148,7 +147,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return err
 	}
 	failed := make(chan error, len(listeners))
-	next := 1 // The first counters are those of all connections.
+	next := 1 // TCP connections share the first counters.
 	for _, l := range listeners {
 		for _, socket := range l.udp {
 			c := &s.counters[next]

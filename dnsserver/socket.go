@@ -10,11 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socket is a UDP socket, read and written without waiting until there is something to wait for.
+// socket is a non-blocking UDP socket.
 //
-// It is not of the runtime's poller. That would have the kernel look for who waits to write at every answer that it has
-// sent, which is 6 % of all that an answer costs. In its place the poller has an epoll instance of the socket's own, which
-// the socket is in while its reader finds less than it can read.
+// It is not registered with the runtime's poller, which would make the kernel check for blocked writers after every send: 6% of an answer's
+// cost. The poller watches a private epoll instance instead, which contains the socket only while batches are not full.
 type socket struct {
 	fd, epoll int
 	watched   bool
@@ -23,7 +22,7 @@ type socket struct {
 	raw    syscall.RawConn
 }
 
-// newSocket takes the socket of a connection, which it closes.
+// newSocket takes over a connection's socket, and closes the connection.
 func newSocket(conn *net.UDPConn) (*socket, error) {
 	defer conn.Close() // The socket stays open.
 	raw, err := conn.SyscallConn()
@@ -68,22 +67,21 @@ func (s *socket) watch(on bool) error {
 	return err
 }
 
-// read calls a function that reads, whose argument means nothing, again whenever something arrives, until it returns true.
-// After stop it fails.
+// read calls f, and again whenever packets arrive, until it returns true. f must ignore its argument. After stop, read fails.
 func (s *socket) read(f func(uintptr) bool) error { return s.raw.Read(f) }
 
-// writable waits until there is room for answers, for a while at most. It reports false when ctx has ended.
+// writable waits up to 100 ms for room in the send buffer. It returns false if ctx has ended.
 func (s *socket) writable(ctx context.Context) bool {
-	// An interrupted wait, or one for which there is no memory, is a short one.
+	// An error only shortens the wait.
 	_, _ = unix.Poll([]unix.PollFd{{Fd: int32(s.fd), Events: unix.POLLOUT}}, 100)
 	return ctx.Err() == nil
 }
 
-// stop ends read, and may be called while others use the socket. It closes nothing: the number of a closed epoll instance can be
-// that of another file before a reader with enough to read has seen that it is to end.
+// stop interrupts read, and may be called concurrently. It closes nothing, because the descriptor could be reused for another file while a
+// busy reader still uses it.
 func (s *socket) stop() { _ = s.poller.SetReadDeadline(time.Unix(1, 0)) }
 
-// close closes the socket, which nobody uses any more.
+// close must not be called while the socket is in use.
 func (s *socket) close() {
 	_ = s.poller.Close()
 	_ = unix.Close(s.fd)

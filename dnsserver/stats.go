@@ -20,11 +20,11 @@ type Stats struct {
 	Cookies uint64
 	// Unsent are answers that the kernel did not take.
 	Unsent uint64
-	// Connections were accepted, Rejected closed at once, since there were too many.
+	// Connections counts accepted TCP connections, and Rejected those closed because of a limit.
 	Connections, Rejected uint64
 }
 
-// stat is the place of a counter.
+// stat is the index of a counter.
 type stat int
 
 const (
@@ -51,7 +51,7 @@ const (
 // tally counts without synchronisation, for one goroutine.
 type tally [statCount]uint64
 
-// counters are what tallies are added to. They are as far from others as cores prefetch.
+// counters accumulate tallies. The padding prevents false sharing, including by adjacent-line prefetch.
 type counters struct {
 	_ [128]byte
 	n [statCount]atomic.Uint64

@@ -15,8 +15,7 @@ import (
 )
 
 const (
-	// maxStreamQuery is the largest query over TCP that is looked at, in octets; longer ones are cut and so answered
-	// FORMERR.
+	// maxStreamQuery bounds a TCP query, in octets. Longer ones get FORMERR.
 	maxStreamQuery = 4096
 	// maxPending is how many octets of answers to pipelined queries are gathered before they are written.
 	maxPending = 16 << 10
@@ -76,7 +75,7 @@ type stream struct {
 	r    *bufio.Reader
 	// query shadows the responder's reference to it.
 	query zone.Query
-	// in is the query, out the answers that are not written yet, each behind its length.
+	// in is the query. out holds the unwritten answers, each prefixed by its length.
 	in, out []byte
 }
 
@@ -98,8 +97,8 @@ func (st *stream) next(ctx context.Context) error {
 	st.refresh(time.Now())
 	start := len(st.out)
 	out, next := st.respond(append(st.out, 0, 0), &st.query, zone.Parse(st.in, &st.query), cut, st.from.Addr())
-	st.settle()
-	st.out, st.set = out, nil // Whoever idles keeps no zones alive that nobody serves any more.
+	st.closeAccounts()
+	st.out, st.set = out, nil // An idle connection must not keep old zones in memory.
 	if next == stepDone {
 		return st.finish(start)
 	}
@@ -125,7 +124,7 @@ func (st *stream) pending() bool {
 	return err == nil && st.r.Buffered() >= lengthSize+int(binary.BigEndian.Uint16(head))
 }
 
-// read reads a query, which has the idle time to arrive whole. It reports whether it was cut.
+// read reads a query, which must arrive within the idle timeout. It reports whether the query was truncated.
 func (st *stream) read() (cut bool, err error) {
 	if !st.pending() {
 		idle := st.s.cfg.IdleTimeout
@@ -179,7 +178,7 @@ func (st *stream) send(msg []byte) error {
 	return st.flush()
 }
 
-// flush writes the answers. The client has the idle time to make room for them.
+// flush writes the answers, within the idle timeout.
 func (st *stream) flush() error {
 	if len(st.out) == 0 {
 		return nil

@@ -11,10 +11,10 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// turns is how many batches a reader answers before it lets other goroutines have the processor.
-const turns = 8
+// yieldEvery is how many batches a reader answers before it yields the processor.
+const yieldEvery = 8
 
-// errorPause is how long a reader or accepter rests after an error of the kernel, such as no memory or too many files.
+// errorPause is the delay after a kernel error such as ENOMEM or EMFILE.
 const errorPause = 50 * time.Millisecond
 
 // serveUDP reads and answers until the server stops, and closes the socket.
@@ -34,7 +34,7 @@ type reader struct {
 	messages [batchSize][]byte
 	queries  [batchSize]zone.Query
 	verdicts [batchSize]zone.Verdict
-	// waiting are the queries that wait for a slower answer.
+	// waiting tracks the queries that are answered asynchronously.
 	waiting sync.WaitGroup
 }
 
@@ -46,7 +46,7 @@ func (r *reader) run(ctx context.Context) {
 		return errno != unix.EAGAIN
 	}
 	for turn := 1; ; turn++ {
-		if turn%turns == 0 {
+		if turn%yieldEvery == 0 {
 			if ctx.Err() != nil {
 				return
 			}
@@ -84,7 +84,6 @@ func (r *reader) run(ctx context.Context) {
 	}
 }
 
-// pause rests for errorPause.
 func pause(ctx context.Context) {
 	timer := time.NewTimer(errorPause)
 	defer timer.Stop()
@@ -109,12 +108,12 @@ func (r *reader) answer(ctx context.Context, n int) {
 			r.batch.answer(i, answer)
 			continue
 		}
-		p := r.batch.take(i, from)
+		p := r.batch.detach(i, from)
 		p.max, p.options = r.reply.Max, append([]byte(nil), r.reply.Options...)
-		r.later(ctx, p, next)
+		r.answerAsync(ctx, p, next)
 	}
-	r.settle()
-	r.set = nil // A reader that waits keeps no zones alive that nobody serves any more.
+	r.closeAccounts()
+	r.set = nil // An idle reader must not keep old zones in memory.
 }
 
 // write sends the queued answers. It reports false when ctx has ended meanwhile.
@@ -130,7 +129,7 @@ func (r *reader) write(ctx context.Context) bool {
 			}
 		case unix.EINTR:
 		default:
-			// A destination that cannot be, as port 0, or that the firewall forbids.
+			// The destination is invalid, such as port 0, or blocked by the firewall.
 			r.tally[statUnsent]++
 			from++
 		}
@@ -138,8 +137,8 @@ func (r *reader) write(ctx context.Context) bool {
 	return true
 }
 
-// later answers a packet in a goroutine, or drops it where too many wait.
-func (r *reader) later(ctx context.Context, p packet, next step) {
+// answerAsync answers a packet in a goroutine, or drops it if too many are pending.
+func (r *reader) answerAsync(ctx context.Context, p packet, next step) {
 	s, socket := r.s, r.socket
 	select {
 	case s.slow <- struct{}{}:
@@ -169,7 +168,7 @@ func (r *reader) later(ctx context.Context, p packet, next step) {
 				}
 			}
 		}
-		// A lost answer is what UDP clients are ready for; they ask again.
+		// Send errors are ignored, because UDP clients retry.
 		switch next {
 		case stepFallback:
 			p.max = zone.MaxMessage

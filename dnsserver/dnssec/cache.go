@@ -8,13 +8,13 @@ import (
 // signature is r and s (RFC 6605 section 4).
 type signature = [2 * scalarSize]byte
 
-// digestOf names a signature: who signs what.
+// digestOf is the cache key of a signature.
 type digestOf struct {
 	sum [sha256.Size]byte
 	key *Key
 }
 
-// cache remembers signatures, at most twice size: what was used since the last half was thrown away stays.
+// cache holds two generations of at most size signatures. When the young one is full, the old one is dropped. A hit is promoted.
 type cache struct {
 	size       int
 	mu         sync.Mutex

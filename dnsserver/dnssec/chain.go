@@ -7,18 +7,18 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// chain is base's ring of names with what comes and goes.
+// chain is the NSEC chain of base with names added and removed.
 type chain struct {
 	base *zone.Zone
-	// gone names are no longer in the ring; each has, once it is known, the base name after it that remains.
+	// gone maps each removed name to the next remaining name of base, once that is known.
 	gone map[string]string
 	// added are the sort keys of the new names, in order; wires are their names.
 	added []string
 	wires map[string]string
 }
 
-// mend updates the NSEC links of rebuilt names and of the predecessors of added or removed names. No other link changes.
-func (r *run) mend() error {
+// relink updates the NSEC links of rebuilt names and of the predecessors of added or removed names. No other link changes.
+func (r *run) relink() error {
 	c := chain{base: r.base, gone: map[string]string{}, wires: map[string]string{}}
 	var moved []*name
 	for _, n := range r.sorted() {
@@ -71,7 +71,7 @@ func (c *chain) before(n *name) (string, error) {
 	return wire, nil
 }
 
-// after returns the name that stands after another one in the new ring. Names are asked about in reverse order.
+// after returns a name's successor in the new chain. It must be called in reverse canonical order.
 func (c *chain) after(n *name, origin string) (string, error) {
 	_, text := c.base.Neighbours(zone.TextName(n.wire))
 	after, err := zone.AppendName(nil, text)
@@ -111,7 +111,7 @@ func bitmap(dst []byte, types []zone.Type) []byte {
 	return dst
 }
 
-// nsec returns the NSEC set of a name with sets of these types and its own two.
+// nsec returns an NSEC set that lists the types of sets, plus RRSIG and NSEC.
 func nsec(next string, sets []rrset, ttl uint32) rrset {
 	types := make([]zone.Type, 0, len(sets)+2)
 	for _, s := range sets {

@@ -14,14 +14,14 @@ import (
 // maxChain bounds the aliases that one answer follows.
 const maxChain = 8
 
-// look is one name as an answer looks at it.
-type look struct {
+// lookup is the result of looking up one name.
+type lookup struct {
 	zone *zone.Zone
 	keys onlineKeys
 	// name is in wire form and lower case; at is its offset in the message.
 	name []byte
 	at   int
-	// sets are what it has, signatures what a zone that is signed beforehand has for them.
+	// sets are the name's records. signatures are their stored RRSIGs in a presigned zone.
 	sets       []rrset
 	signatures [][]byte
 	exists     bool
@@ -29,11 +29,11 @@ type look struct {
 
 // answer fills in a reply and returns its code.
 func (o *Online) answer(ctx context.Context, set *zone.Set, r *reply) (zone.Rcode, error) {
-	v := era(time.Now())
+	v := onlineValidity(time.Now())
 	name, at := r.q.Name(), headerSize
 	var first *zone.Zone
 	for chain := 0; ; chain++ {
-		l, err := o.look(set, name, at)
+		l, err := o.lookup(set, name, at)
 		if err != nil {
 			return 0, err
 		}
@@ -71,8 +71,7 @@ func (o *Online) answer(ctx context.Context, set *zone.Set, r *reply) (zone.Rcod
 	}
 }
 
-// look looks a name up.
-func (o *Online) look(set *zone.Set, name []byte, at int) (*look, error) {
+func (o *Online) lookup(set *zone.Set, name []byte, at int) (*lookup, error) {
 	// The set is asked for a type that no name has: the outcome says whether the name exists.
 	probe := append(make([]byte, 0, headerSize+maxName+questionTail), 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0)
 	probe = append(append(probe, name...), 0, byte(typeNXNAME), 0, classIN)
@@ -80,7 +79,7 @@ func (o *Online) look(set *zone.Set, name []byte, at int) (*look, error) {
 	if zone.Parse(probe, &q) != zone.Ask {
 		return nil, errors.New("malformed name")
 	}
-	l := &look{zone: set.Zone(&q), name: name, at: at}
+	l := &lookup{zone: set.Zone(&q), name: name, at: at}
 	if l.zone == nil {
 		return l, nil
 	}
@@ -100,7 +99,7 @@ func (o *Online) look(set *zone.Set, name []byte, at int) (*look, error) {
 	return l, nil
 }
 
-// hasRecords reports whether a name can be one of a zone: whether its text means nothing else.
+// hasRecords reports whether a name needs no escapes in text form. Only such names can be in a zone.
 func hasRecords(name []byte) bool {
 	for i := 0; name[i] != 0; i += 1 + int(name[i]) {
 		label := name[i+1 : i+1+int(name[i])]
@@ -111,14 +110,14 @@ func hasRecords(name []byte) bool {
 	return true
 }
 
-// read reads what the name has in its zone.
-func (l *look) read() {
+// read loads the name's records.
+func (l *lookup) read() {
 	var plain []zone.Record
 	for r := range l.zone.Records(zone.TextName(l.name)) {
 		switch {
 		case r.Type == zone.TypeRRSIG:
 			l.signatures = append(l.signatures, r.Data)
-		case !isOfKeys(r.Type) || l.keys.active == nil:
+		case !isKeyType(r.Type) || l.keys.active == nil:
 			plain = append(plain, r)
 		}
 	}
@@ -128,7 +127,7 @@ func (l *look) read() {
 	l.sets = group(plain, l.zone.SOA().TTL)
 }
 
-func (l *look) find(typ zone.Type) *rrset {
+func (l *lookup) find(typ zone.Type) *rrset {
 	for i := range l.sets {
 		if l.sets[i].typ == typ {
 			return &l.sets[i]
@@ -138,7 +137,7 @@ func (l *look) find(typ zone.Type) *rrset {
 }
 
 // put adds a set of the name to the answer, signed, and returns the offset of its first data.
-func (o *Online) put(ctx context.Context, r *reply, l *look, set rrset, v validity) (int, error) {
+func (o *Online) put(ctx context.Context, r *reply, l *lookup, set rrset, v validity) (int, error) {
 	var signatures [][]byte
 	keys := []*Key{l.keys.active}
 	switch {
@@ -149,7 +148,7 @@ func (o *Online) put(ctx context.Context, r *reply, l *look, set rrset, v validi
 				signatures = append(signatures, s)
 			}
 		}
-	case isOfKeys(set.typ):
+	case isKeyType(set.typ):
 		keys = l.keys.all
 	}
 	for _, k := range keys {
@@ -162,9 +161,9 @@ func (o *Online) put(ctx context.Context, r *reply, l *look, set rrset, v validi
 	return r.add(sectionAnswer, l.at, set, set.ttl, signatures...), nil
 }
 
-// deny says that the name has no such data. What does not exist is said to have nothing but the type NXNAME (RFC 9824
-// section 3.1): one NSEC record proves it, and names no other name of the zone.
-func (o *Online) deny(ctx context.Context, r *reply, l *look, v validity) (zone.Rcode, error) {
+// deny adds a negative answer. A nonexistent name is shown as having only the type NXNAME (RFC 9824 section 3.1), which takes one NSEC
+// record and reveals no other name.
+func (o *Online) deny(ctx context.Context, r *reply, l *lookup, v validity) (zone.Rcode, error) {
 	record := l.zone.SOA()
 	soa := rrset{typ: zone.TypeSOA, ttl: record.TTL, data: [][]byte{record.Data}}
 	negative := min(record.TTL, binary.BigEndian.Uint32(record.Data[len(record.Data)-soaMinimum:]))
@@ -182,7 +181,7 @@ func (o *Online) deny(ctx context.Context, r *reply, l *look, v validity) (zone.
 		r.add(sectionAnswer, l.at, proof, negative, proven)
 		return zone.Success, nil
 	case zone.TypeRRSIG:
-		// As much of it as can be made for any name.
+		// Only the NSEC signature can be produced for every name.
 		r.add(sectionAnswer, l.at, rrset{typ: zone.TypeRRSIG, data: [][]byte{proven}}, negative)
 		return zone.Success, nil
 	}
@@ -199,9 +198,8 @@ func (o *Online) deny(ctx context.Context, r *reply, l *look, v validity) (zone.
 	return zone.Success, nil
 }
 
-// successor returns the name that comes right after another in canonical order: the one with a zero octet as a label
-// before it (RFC 9824 section 3.1). Where there is no room for that, it is the least name that follows at the same depth
-// (RFC 4471 section 3.1.1), or the origin.
+// successor returns the next name in canonical order, by prepending a label of one zero octet (RFC 9824 section 3.1). If that is too long,
+// it returns the next name at the same depth (RFC 4471 section 3.1.1), or the origin.
 func successor(name, origin []byte) []byte {
 	if len(name)+2 <= maxName {
 		return append([]byte{1, 0}, name...)
@@ -213,7 +211,7 @@ func successor(name, origin []byte) []byte {
 			next := append([]byte{byte(len(label) + 1)}, label...)
 			return append(append(next, 0), below...)
 		}
-		// Octets that cannot grow fall away; upper case is no part of the canonical order.
+		// Drop octets that cannot be incremented, and skip upper case, which is not canonical.
 		label = bytes.TrimRight(label, "\xff")
 		if n := len(label); n > 0 {
 			next := append([]byte{byte(n)}, label...)

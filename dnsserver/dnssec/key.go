@@ -16,11 +16,11 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// Constants of the keys, as records and their presentation have them.
+// Fields of DNSKEY and DS records.
 const (
 	// Algorithm is ECDSA P-256 with SHA-256 (RFC 6605 section 2).
 	Algorithm = 13
-	// Flags say zone key and secure entry point (RFC 4034 section 2.1.1): one key signs keys and records alike.
+	// Flags sets Zone Key and Secure Entry Point (RFC 4034 section 2.1.1), because one key signs both keys and records.
 	Flags = 257
 	// PublicSize is the size of a public key, in octets: the point's coordinates (RFC 6605 section 4).
 	PublicSize = 64
@@ -29,7 +29,7 @@ const (
 	protocol     = 3
 )
 
-// Form of a marshalled private key: the octet of the format, the algorithm, and the scalar.
+// A marshalled private key is a format octet, the algorithm and the scalar.
 const (
 	keyFormat  = 1
 	scalarSize = 32
@@ -62,7 +62,7 @@ func Generate(origin string, taken ...uint16) (*Key, error) {
 	}
 }
 
-// Parse reads a key that Marshal wrote. The errors say nothing about the key's octets.
+// Parse reads a key that Marshal wrote. Errors contain no key material.
 func Parse(origin string, marshalled []byte) (*Key, error) {
 	switch {
 	case len(marshalled) != keySize:
@@ -110,8 +110,7 @@ func assemble(origin string, public []byte, private *ecdsa.PrivateKey) (*Key, er
 	return k, nil
 }
 
-// Marshal returns the private key in the form that Parse reads, or an error where there is only the public part. Whoever
-// has these octets can sign for the zone.
+// Marshal returns the unencrypted private key in the form that Parse reads. It fails for a public-only key.
 func (k *Key) Marshal() ([]byte, error) {
 	if k.private == nil {
 		return nil, errors.New("cannot marshal a key without its private part")

@@ -6,7 +6,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// typeNXNAME is of names that do not exist (RFC 9824 section 9).
+// typeNXNAME marks a name that does not exist (RFC 9824 section 9).
 const typeNXNAME zone.Type = 128
 
 // Bounds of RFC 1035 section 2.3.4, in octets.
@@ -28,8 +28,8 @@ func within(wire, origin []byte) bool {
 	return false
 }
 
-// sortKey returns octets that order the names of zones canonically (RFC 4034 section 6.1) when compared as octets: the
-// labels from the last to the first, each ended by a zero, which such names do not have.
+// sortKey returns a string whose byte order is the canonical order of names (RFC 4034 section 6.1): the labels in reverse, each followed by
+// a zero octet. Names in zones contain no zero octets.
 func sortKey[T string | []byte](wire T) string {
 	var starts [maxName / 2]uint8
 	n := 0

@@ -11,25 +11,22 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// Times of signatures that are made when they are asked for.
 const (
-	// onlineStep is how long the same signature is made, so that it can be remembered.
+	// onlineStep is how long signatures keep the same validity period, so that they can be cached.
 	onlineStep = time.Hour
-	// onlineLifetime is how long it is valid from the step's beginning: longer than any TTL, and than a resolver's clock
-	// is likely to be wrong.
+	// onlineLifetime is their validity from the start of the step. It exceeds any TTL and any likely clock error of a resolver.
 	onlineLifetime = 3 * 24 * time.Hour
 )
 
 // OnlineConfig of an Online.
 type OnlineConfig struct {
-	// CacheSize bounds the signatures that are remembered, about 150 octets each. Zero means 32768.
+	// CacheSize bounds the cached signatures, about 150 octets each. Zero means 32768.
 	CacheSize int
 	// Workers bounds the signatures that are made at a time; further answers wait. Zero means one per processor.
 	Workers int
 }
 
-// Online signs the answers of zones of mode [zone.Online] while they are asked for. It is safe for use by several
-// goroutines.
+// Online signs the answers of [zone.Online] zones at query time. It is safe for concurrent use.
 type Online struct {
 	keys    atomic.Pointer[map[string]onlineKeys]
 	cache   cache
@@ -43,7 +40,7 @@ type onlineKeys struct {
 	records []zone.Record
 }
 
-// NewOnline makes an Online without keys: it answers SERVFAIL until it has those of a zone.
+// NewOnline returns an Online without keys. It answers SERVFAIL for a zone until it has the zone's keys.
 func NewOnline(cfg OnlineConfig) *Online {
 	if cfg.CacheSize <= 0 {
 		cfg.CacheSize = 32768
@@ -56,7 +53,7 @@ func NewOnline(cfg OnlineConfig) *Online {
 	return o
 }
 
-// SetKeys replaces the keys of all zones at once. It refuses, for each zone, what [New] refuses, and then changes nothing.
+// SetKeys atomically replaces the keys of all zones. If [New] would reject any zone's keys, it fails and changes nothing.
 func (o *Online) SetKeys(keys []KeyState) error {
 	byOrigin := map[string][]KeyState{}
 	for _, k := range keys {
@@ -97,7 +94,7 @@ func (o *Online) Answer(ctx context.Context, set *zone.Set, query []byte, tcp bo
 		return nil
 	}
 	if q.Type() == typeNXNAME {
-		return invalidType(&q, query) // RFC 9824 section 3.4: nobody has that type.
+		return invalidType(&q, query) // RFC 9824 section 3.4
 	}
 	b := newReply(&q, query, tcp)
 	code, err := o.answer(ctx, set, b)
@@ -110,13 +107,13 @@ func (o *Online) Answer(ctx context.Context, set *zone.Set, query []byte, tcp bo
 	return b.finish(code)
 }
 
-// era returns the validity of signatures made now.
-func era(now time.Time) validity {
+// onlineValidity returns the validity period of signatures made now.
+func onlineValidity(now time.Time) validity {
 	at := now.Truncate(onlineStep)
 	return validity{inception: uint32(at.Add(-Backdating).Unix()), expiration: uint32(at.Add(onlineLifetime).Unix())}
 }
 
-// sign returns the data of the set's RRSIG, from memory if it can.
+// sign returns the data of the set's RRSIG, from the cache if possible.
 func (o *Online) sign(ctx context.Context, k *Key, owner []byte, set rrset, v validity) ([]byte, error) {
 	data := k.appendPrefix(make([]byte, 0, rrsigSigner+len(k.owner)+PublicSize), owner, set, v)
 	d := digestOf{sum: digest(data, owner, set), key: k}

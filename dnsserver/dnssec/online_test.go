@@ -118,7 +118,7 @@ func checkSection(t tester, section []dns.RR, keys ...*Key) {
 				}
 			}
 		}
-		if good == 0 || isOfKeys(zone.Type(h.Rrtype)) && good != len(keys) {
+		if good == 0 || isKeyType(zone.Type(h.Rrtype)) && good != len(keys) {
 			t.Errorf("%s: %d signatures hold", h, good)
 		}
 	}

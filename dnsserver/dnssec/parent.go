@@ -2,11 +2,11 @@ package dnssec
 
 import "github.com/provisionr/provisionr/dnsserver/zone"
 
-// keyRecords returns what the origin of a zone says of its keys: all of them to resolvers (DNSKEY), and to a parent that looks
-// for it (RFC 7344, RFC 8078) those whose DS records it should have, in both forms (RFC 7344 section 3).
+// keyRecords returns a DNSKEY record for every key, and both CDS and CDNSKEY records (RFC 7344 section 3, RFC 8078) for the keys whose DS
+// records the parent should have.
 //
-// A published key's is asked for at once: beside the active one's it does no harm, and the key can sign as soon as the parent has
-// it. A retired key's is not: the parent has that of the active one by then.
+// That includes a published key: its DS record is harmless next to the active key's, and is needed before it can sign. It excludes a
+// retired key, because by then the parent has the active key's DS record.
 func keyRecords(keys []KeyState) []zone.Record {
 	var records []zone.Record
 	for _, k := range keys {
@@ -21,8 +21,8 @@ func keyRecords(keys []KeyState) []zone.Record {
 	return records
 }
 
-// isOfKeys reports whether a type is one of those of keyRecords. Each key signs their sets: a parent takes CDS and CDNSKEY
-// records only from a key whose DS record it has (RFC 7344 section 4.1), which may be any of them.
-func isOfKeys(typ zone.Type) bool {
+// isKeyType reports whether keyRecords produces a type. Every key signs these sets, because a parent accepts CDS and CDNSKEY records only
+// from a key whose DS record it has (RFC 7344 section 4.1).
+func isKeyType(typ zone.Type) bool {
 	return typ == zone.TypeDNSKEY || typ == zone.TypeCDS || typ == zone.TypeCDNSKEY
 }

@@ -88,7 +88,7 @@ func TestSignedSinceTheLastTick(t *testing.T) {
 		z = sign(t, newSigner(t, at, KeyState{active, Active}, KeyState{retired, Retired}), z, uint32(i+2))
 		n := 0
 		for r := range z.Records(testOrigin) {
-			if r.Type == zone.TypeRRSIG && isOfKeys(coveredBy(r.Data)) {
+			if r.Type == zone.TypeRRSIG && isKeyType(coveredBy(r.Data)) {
 				n++
 				if inception := time.Unix(int64(validityIn(r.Data).inception), 0); inception.Add(Backdating + Tick).Before(at) {
 					t.Errorf("the signature of type %d begins at %s, at %s", coveredBy(r.Data), inception, at)

@@ -32,7 +32,7 @@ const (
 	sectionAuthority = 8
 )
 
-// reply is an answer in the making.
+// reply is a response under construction.
 type reply struct {
 	q     *zone.Query
 	out   []byte
@@ -107,7 +107,7 @@ func (r *reply) opt(options []byte) {
 	r.out = append(r.out, options...)
 }
 
-// invalidType answers a question for a type that is only for bit maps (RFC 8914 code 30).
+// invalidType rejects a query for a type that may appear only in type bit maps (RFC 8914 code 30).
 func invalidType(q *zone.Query, query []byte) []byte {
 	r := newReply(q, query, true)
 	r.out[2] &^= flagAA

@@ -41,19 +41,18 @@ func ParseState(text string) (State, error) {
 	return 0, fmt.Errorf("unknown state of a key %q", text)
 }
 
-// Timing says how long the steps of a rollover must be apart (RFC 7583 section 3.3.1), so that a resolver validates
-// whatever it still remembers. The steps are:
+// Timing gives the delays between the steps of a rollover (RFC 7583 section 3.3.1), so that cached data stays valid. The steps are:
 //
 //  1. The new key is published. Its DS record joins the old one in the parent zone from then on, or replaces it Publish later.
 //  2. The new key becomes active and the old one retired: Publish after the first step, when the parent has the new DS.
 //  3. The retired key is removed: Retire after the second step, and DS after the parent has dropped its DS record.
 type Timing struct {
-	// TTL is the largest of the zone.
+	// TTL is the zone's largest TTL.
 	TTL time.Duration
-	// DS is the TTL of the parent's DS record; zero means a day, which is the longest that is usual.
+	// DS is the TTL of the parent's DS record. Zero means one day, the longest common value.
 	DS time.Duration
-	// Propagation is how long a change takes to reach every server and secondary; zero means an hour: much longer than the
-	// zone's refresh, for a secondary that was away.
+	// Propagation is how long a change takes to reach every server and secondary. Zero means one hour, far more than the SOA's refresh, to
+	// allow for an outage of a secondary.
 	Propagation time.Duration
 }
 
@@ -71,10 +70,10 @@ func (t Timing) ds() time.Duration {
 	return t.DS
 }
 
-// Publish is how long a key is published before it can become active, and before the parent may have its DS record
-// alone: until no resolver remembers a DNSKEY set without it.
+// Publish is how long DNSKEY sets without a new key may stay cached. Only then may the key become active, or its DS record be the parent's
+// only one.
 func (t Timing) Publish() time.Duration { return t.TTL + t.propagation() }
 
-// Retire is how long a key stays retired before it is removed: until no resolver remembers a signature that only it can
-// check, or a DS set that names only it, provided that the parent had the new DS record when the key was retired.
+// Retire is how long a retired key must stay, until its signatures and DS sets that list only it have expired from caches. It assumes that
+// the parent had the new DS record when the key was retired.
 func (t Timing) Retire() time.Duration { return max(t.TTL, t.ds()) + t.propagation() }

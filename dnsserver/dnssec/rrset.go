@@ -24,8 +24,7 @@ func (a rrset) equal(b rrset) bool {
 	return a.typ == b.typ && a.ttl == b.ttl && slices.EqualFunc(a.data, b.data, bytes.Equal)
 }
 
-// group sorts the records of one name into sets by type. A TTL of 0 means ttl; the smallest of a set is the set's, as in
-// zones.
+// group sorts one name's records into sets by type. A TTL of 0 means ttl. As in package zone, a set gets its smallest TTL.
 func group(records []zone.Record, ttl uint32) []rrset {
 	var sets []rrset
 	for _, r := range records {
@@ -54,7 +53,7 @@ func (a rrset) records(owner string) []zone.Record {
 	return records
 }
 
-// validity is when a signature is valid, in seconds of the era (RFC 4034 section 3.1.5).
+// validity is a signature's validity period, in Unix seconds modulo 2^32 (RFC 4034 section 3.1.5).
 type validity struct {
 	inception, expiration uint32
 }
@@ -67,7 +66,7 @@ const (
 	rrsigSigner     = 18
 )
 
-// appendPrefix appends what an RRSIG says besides the signature.
+// appendPrefix appends the fields of an RRSIG that precede the signature.
 func (k *Key) appendPrefix(dst, owner []byte, set rrset, v validity) []byte {
 	count := zone.Labels(owner)
 	if owner[0] == 1 && owner[1] == '*' {

@@ -20,7 +20,7 @@ const (
 // run is one signing of one version of a zone.
 type run struct {
 	*Signer
-	// base is what the changes are for; former has signatures that may still do, or is nil.
+	// base is the zone that the changes apply to. former, if not nil, has signatures that may be reused.
 	base, former *zone.Zone
 	soa          zone.Record
 	// negative is the TTL of the NSEC records (RFC 9077): that of negative answers.
@@ -33,9 +33,9 @@ type run struct {
 type name struct {
 	wire string
 	key  string
-	// plain is what it has besides the records that signing makes; none: it is gone.
+	// plain holds the name's records other than RRSIG and NSEC. It is empty if the name is removed.
 	plain []rrset
-	// next is who follows it in the chain.
+	// next is the name's successor in the NSEC chain.
 	next string
 }
 
@@ -49,7 +49,7 @@ func (s *Signer) newRun(base, former *zone.Zone, serial uint32) (*run, error) {
 	}
 	soa.Data = slices.Clone(soa.Data)
 	binary.BigEndian.PutUint32(soa.Data[len(soa.Data)-soaNumbers:], serial)
-	if former != nil && !s.knows(former) {
+	if former != nil && !s.hasActiveKey(former) {
 		former = nil
 	}
 	return &run{
@@ -58,8 +58,8 @@ func (s *Signer) newRun(base, former *zone.Zone, serial uint32) (*run, error) {
 	}, nil
 }
 
-// everything rebuilds all names.
-func (r *run) everything(changes []zone.Change) error {
+// rebuildAll rebuilds all names.
+func (r *run) rebuildAll(changes []zone.Change) error {
 	var owner string
 	var records []zone.Record
 	put := func() error {
@@ -114,7 +114,7 @@ func (r *run) incremental(tick int64, changes []zone.Change) error {
 	if err := r.apply(changes); err != nil {
 		return err
 	}
-	return r.mend()
+	return r.relink()
 }
 
 // load marks a name for rebuilding from its records in base.
@@ -126,7 +126,6 @@ func (r *run) load(wire string) error {
 	return r.put(text, slices.Collect(r.base.Records(text)))
 }
 
-// apply has names be what the changes say.
 func (r *run) apply(changes []zone.Change) error {
 	for _, c := range changes {
 		if err := r.put(c.Name, c.Records); err != nil {
@@ -136,7 +135,7 @@ func (r *run) apply(changes []zone.Change) error {
 	return nil
 }
 
-// put says what a name has from now on.
+// put replaces a name's records.
 func (r *run) put(owner string, records []zone.Record) error {
 	wire, err := zone.AppendName(nil, owner)
 	if err != nil {
@@ -180,7 +179,7 @@ func (r *run) sorted() []*name {
 	return slices.SortedFunc(maps.Values(r.names), func(a, b *name) int { return strings.Compare(a.key, b.key) })
 }
 
-// ring links all names that there are: the chain is a ring (RFC 4034 section 4.1.1).
+// ring links all remaining names into a circular NSEC chain (RFC 4034 section 4.1.1).
 func (r *run) ring() {
 	names := slices.DeleteFunc(r.sorted(), func(n *name) bool { return len(n.plain) == 0 })
 	for i, n := range names {

@@ -5,10 +5,9 @@ import (
 	"time"
 )
 
-// Times of pre-made signatures. The signing time of a zone is replicated state: every server must sign with the same. It
-// should move every [Tick]: then a signature is valid for at least Lifetime - Interval (10 days) when it is replaced, which is
-// longer than the time after which a secondary that lost us stops to answer (the SOA's expire). As long as it moves at least
-// every [Interval], that is Lifetime - 2*Interval (6 days).
+// Timing of presigned zones. All servers must use the same signing time, so it is replicated state. If it advances every [Tick], a
+// signature has at least Lifetime - Interval (10 days) left when it is replaced. That exceeds the SOA's expire, after which a disconnected
+// secondary stops answering. If it advances only every [Interval], Lifetime - 2*Interval (6 days) are left.
 const (
 	// Tick is the resolution of the signing time.
 	Tick = time.Hour
@@ -32,7 +31,7 @@ type schedule struct {
 // turn returns the tick, at most the present one, at which the name's signatures were last due.
 func (s schedule) turn(owner string) int64 {
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(owner)) // A hash takes everything.
+	_, _ = h.Write([]byte(owner)) // Hashes never fail.
 	return s.tick - (s.tick-int64(h.Sum32()%turns))%turns
 }
 
@@ -50,7 +49,7 @@ func validityAt(tick int64) validity {
 	}
 }
 
-// tickAt returns the tick that validityAt was given, for times before 2106.
+// tick is the inverse of validityAt, for times before 2106.
 func (v validity) tick() int64 {
 	return (int64(v.inception) + int64(Backdating/time.Second)) / int64(Tick/time.Second)
 }

@@ -21,7 +21,7 @@ const (
 	progressStep = 2048
 )
 
-// signAll makes the changes of all names, by as many processors as are of use. A long run leaves half of them to others.
+// signAll signs the names in parallel. A long run uses only half of the processors.
 func (r *run) signAll(ctx context.Context, names []*name) ([]zone.Change, error) {
 	changes := make([]zone.Change, len(names))
 	var next, done atomic.Int64
@@ -77,8 +77,8 @@ func (r *run) sign(n *name) (zone.Change, error) {
 		switch {
 		case apex && set.typ == zone.TypeSOA:
 			v = r.schedule.now()
-		case apex && isOfKeys(set.typ):
-			// A parent takes only what was signed after that by which it has its DS records (RFC 7344 section 6.2).
+		case apex && isKeyType(set.typ):
+			// A parent ignores CDS records signed before those that it last accepted (RFC 7344 section 6.2).
 			v, keys = r.schedule.now(), r.keys
 		}
 		for _, k := range keys {
@@ -96,7 +96,7 @@ func (r *run) sign(n *name) (zone.Change, error) {
 	return change, nil
 }
 
-// signed is what a name has in a former version: its sets, and the data of their signatures.
+// signed holds a name's record sets and RRSIG data in the former version.
 type signed struct {
 	sets       []rrset
 	signatures [][]byte
@@ -118,8 +118,8 @@ func (r *run) signed(owner string) (had signed) {
 	return had
 }
 
-// reuse returns the signature of a set: the former one, where the set is the same and the signature says what a new one
-// would. Then it is what signing would make, octet for octet.
+// reuse returns the former signature if the set and all RRSIG fields are unchanged, and signs otherwise. Signing is deterministic, so the
+// result is the same.
 func (had signed) reuse(k *Key, owner []byte, set rrset, v validity) ([]byte, error) {
 	for _, s := range had.sets {
 		if !s.equal(set) {

@@ -22,26 +22,25 @@ type KeyState struct {
 type Config struct {
 	// Keys of the zone, all with their private part: exactly one is active.
 	Keys []KeyState
-	// Signed is the signing time: what all servers have agreed on, not a clock. See [Tick].
+	// Signed is the signing time that all servers have agreed on. See [Tick].
 	Signed time.Time
 	// Progress, if set, is called with the number of names signed so far when a run signs more than a few thousand. It is called from
 	// several goroutines.
 	Progress func(done, total int)
 }
 
-// Signer signs the versions of one zone. It is immutable and safe for use by several goroutines.
+// Signer signs the versions of one zone. It is immutable and safe for concurrent use.
 type Signer struct {
 	origin []byte
 	active *Key
 	keys   []*Key
-	// records are those of the keys.
+	// records are the DNSKEY, CDS and CDNSKEY records.
 	records  []zone.Record
 	schedule schedule
 	progress func(done, total int)
 }
 
-// New makes a signer. It refuses keys of several zones, two of one tag, keys without a private part, and anything but
-// exactly one active key.
+// New returns a signer. The keys must belong to one zone, have distinct tags and private parts, and exactly one must be active.
 func New(cfg Config) (*Signer, error) {
 	keys, active, err := checkKeys(cfg.Keys)
 	switch {
@@ -107,23 +106,23 @@ func (s *Signer) Sign(ctx context.Context, base *zone.Zone, serial uint32, chang
 	if tick, ok := s.signedAt(base); ok {
 		err = r.incremental(tick, changes)
 	} else {
-		err = r.everything(changes)
+		err = r.rebuildAll(changes)
 	}
 	return r.finish(ctx, err)
 }
 
-// SignAll returns the changes that sign a zone that was built from plain records. What a former version of the zone has
-// signed in the same way is taken over; former may be nil. The caller passes them, with the zone's serial, to base.With.
+// SignAll returns the changes that sign an unsigned zone. Pass them to base.With with the zone's serial. Matching signatures of former,
+// which may be nil, are reused.
 func (s *Signer) SignAll(ctx context.Context, base, former *zone.Zone) ([]zone.Change, error) {
 	r, err := s.newRun(base, former, base.Serial())
 	if err != nil {
 		return nil, err
 	}
-	return r.finish(ctx, r.everything(nil))
+	return r.finish(ctx, r.rebuildAll(nil))
 }
 
-// knows reports whether former contains the active key. If so, its signatures with that key tag were made by that key.
-func (s *Signer) knows(former *zone.Zone) bool {
+// hasActiveKey reports whether former contains the active key. If so, its signatures with that key tag were made by that key.
+func (s *Signer) hasActiveKey(former *zone.Zone) bool {
 	own := s.active.data()
 	for r := range former.Records(s.Origin()) {
 		if r.Type == zone.TypeDNSKEY && bytes.Equal(r.Data, own) {

@@ -28,7 +28,7 @@ type Journal struct {
 	size   int
 }
 
-// NewJournal makes a journal of at most limit octets; zero means [DefaultJournalSize]. When it is full, the oldest goes.
+// NewJournal returns a journal of at most limit octets, which drops its oldest entries first. Zero means [DefaultJournalSize].
 func NewJournal(limit int) *Journal {
 	if limit <= 0 {
 		limit = DefaultJournalSize
@@ -40,7 +40,7 @@ func NewJournal(limit int) *Journal {
 // included; if it is nil, the whole zones are compared. A difference that does not follow the journal's last version, as after a
 // restore, resets the journal. An identical rebuild of a version does not.
 func (j *Journal) Add(from, to *zone.Zone, names []string) {
-	// Beyond the size of the whole zone, generously reckoned, differences are of no use.
+	// Differences are useless beyond a generous estimate of the whole zone's size.
 	limit := min(j.limit, 4<<10+512*to.Len())
 	var d delta
 	fits := false
@@ -51,7 +51,7 @@ func (j *Journal) Add(from, to *zone.Zone, names []string) {
 		if len(d.records) == len(appendRecord(appendRecord(nil, from.SOA()), to.SOA())) {
 			return
 		}
-		fits = false // Other records under the same serial: nobody could ask for the difference.
+		fits = false // IXFR cannot express a change within one serial.
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -71,7 +71,7 @@ func (j *Journal) Add(from, to *zone.Zone, names []string) {
 	j.deltas = j.deltas[drop:]
 }
 
-// between returns the differences that lead from one version to another and their octets. It reports whether it has them.
+// between returns the differences from one serial to another and their size in octets, or false if they are not all kept.
 func (j *Journal) between(from, to uint32) (deltas []delta, size int, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -89,7 +89,7 @@ func (j *Journal) between(from, to uint32) (deltas []delta, size int, ok bool) {
 	return nil, 0, false
 }
 
-// newer reports whether serial a is greater than b (RFC 1982 section 3.2). Two that are half of all apart are neither.
+// newer reports whether serial a is greater than b (RFC 1982 section 3.2). Serials 2^31 apart are unordered.
 func newer(a, b uint32) bool { return a != b && a-b < 1<<31 }
 
 // difference compares two versions at the given names. It reports whether the difference is at most limit octets.
@@ -155,7 +155,7 @@ func compareFirst(a, b []zone.Record) int {
 	return compareRecords(a[0], b[0])
 }
 
-// compareRecords compares records of one name. A record of another TTL is another record: it replaces the one before.
+// compareRecords compares records of one name. A different TTL makes a different record, so that the change is transferred.
 func compareRecords(a, b zone.Record) int {
 	if a.Type != b.Type {
 		return int(a.Type) - int(b.Type)

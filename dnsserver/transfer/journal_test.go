@@ -146,10 +146,10 @@ func TestMadeAnew(t *testing.T) {
 func TestRefusalIsNews(t *testing.T) {
 	n := notices{codes: map[target]zone.Rcode{}}
 	for i, step := range []struct {
-		code zone.Rcode
-		news bool
+		code    zone.Rcode
+		changed bool
 	}{{zone.Success, false}, {zone.Refused, true}, {zone.Refused, false}, {zone.NotAuthoritative, true}, {zone.Success, true}, {zone.Success, false}} {
-		if got := n.answered(target{origin: "example.test."}, step.code); got != step.news {
+		if got := n.recordCode(target{origin: "example.test."}, step.code); got != step.changed {
 			t.Errorf("answer %d: news %v", i, got)
 		}
 	}

@@ -22,8 +22,7 @@ import (
 const (
 	// notifyRest is the least time between two messages about one zone to one secondary.
 	notifyRest = time.Second
-	// notifyFirst is how long the first answer is waited for, after which the message is sent again. The time doubles with each
-	// try, up to notifyLast, for as long as the secondary is one.
+	// notifyFirst is the first retransmission timeout. It doubles up to notifyLast, and retries continue while the secondary is configured.
 	notifyFirst = 2 * time.Second
 	notifyLast  = time.Minute
 	// maxNotify bounds the sockets that wait for an answer; further secondaries wait for one of them.
@@ -41,8 +40,8 @@ type notices struct {
 	wake chan struct{}
 
 	mu sync.Mutex
-	// news are the origins that changed since Run last looked.
-	news map[string]bool
+	// changed holds the origins that Run has not processed yet.
+	changed map[string]bool
 	// pending has an entry for each target being notified: true if the zone changed since the message in flight.
 	pending map[target]bool
 	// codes holds the response codes of targets that rejected a NOTIFY.
@@ -53,26 +52,26 @@ type notices struct {
 func (s *Server) Notify(origins ...string) {
 	s.notices.mu.Lock()
 	for _, origin := range origins {
-		s.notices.news[origin] = true
+		s.notices.changed[origin] = true
 	}
 	s.notices.mu.Unlock()
 	select {
 	case s.notices.wake <- struct{}{}:
-	default: // It is awake already and sees this too.
+	default: // A wake-up is already pending.
 	}
 }
 
-// Run tells secondaries of changes until ctx ends, which is not an error. Only one Run runs at a time.
+// Run sends NOTIFY messages, and returns nil when ctx ends. It must not be called concurrently.
 func (s *Server) Run(ctx context.Context) error {
-	var tellers sync.WaitGroup
-	defer tellers.Wait()
+	var senders sync.WaitGroup
+	defer senders.Wait()
 	s.notices.mu.Lock()
 	s.notices.pending = map[target]bool{}
 	s.notices.mu.Unlock()
 	sockets := make(chan struct{}, maxNotify)
 	for {
 		for _, t := range s.newTargets() {
-			tellers.Go(func() { s.follow(ctx, t, sockets) })
+			senders.Go(func() { s.notifyTarget(ctx, t, sockets) })
 		}
 		select {
 		case <-ctx.Done():
@@ -85,15 +84,15 @@ func (s *Server) Run(ctx context.Context) error {
 // newTargets drains the changed zones and returns their targets with no NOTIFY in flight. The others are marked for another.
 func (s *Server) newTargets() []target {
 	s.notices.mu.Lock()
-	news := s.notices.news
-	s.notices.news = map[string]bool{}
+	changed := s.notices.changed
+	s.notices.changed = map[string]bool{}
 	s.notices.mu.Unlock()
 	var idle []target
-	for origin := range news {
+	for origin := range changed {
 		for _, secondary := range s.cfg.Policy(origin).Secondaries {
 			t := target{origin, secondary.Address}
 			s.notices.mu.Lock()
-			if _, told := s.notices.pending[t]; !told {
+			if _, inFlight := s.notices.pending[t]; !inFlight {
 				idle = append(idle, t)
 			}
 			s.notices.pending[t] = true
@@ -103,8 +102,8 @@ func (s *Server) newTargets() []target {
 	return idle
 }
 
-// take reports whether a NOTIFY is due for the target. If not, it removes the target.
-func (n *notices) take(t target) bool {
+// popDue reports whether a NOTIFY is due for the target. If not, it removes the target.
+func (n *notices) popDue(t target) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.pending[t] {
@@ -115,8 +114,8 @@ func (n *notices) take(t target) bool {
 	return true
 }
 
-// speakFor notes that the next message speaks for whatever changed until now.
-func (n *notices) speakFor(t target) {
+// clearDue records that the next message covers all changes so far.
+func (n *notices) clearDue(t target) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pending[t] = false
@@ -125,8 +124,8 @@ func (n *notices) speakFor(t target) {
 // maxCodes bounds the targets whose refusals are remembered.
 const maxCodes = 10000
 
-// answered reports whether the code of a target's answer is another one than before.
-func (n *notices) answered(t target, code zone.Rcode) bool {
+// recordCode stores a target's response code and reports whether it changed.
+func (n *notices) recordCode(t target, code zone.Rcode) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	changed := n.codes[t] != code
@@ -135,21 +134,21 @@ func (n *notices) answered(t target, code zone.Rcode) bool {
 		delete(n.codes, t)
 	case changed:
 		if len(n.codes) >= maxCodes {
-			clear(n.codes) // Targets that are gone leave theirs behind.
+			clear(n.codes) // Removed targets leave entries behind.
 		}
 		n.codes[t] = code
 	}
 	return changed
 }
 
-// follow tells one target of changes until there are none left to tell.
-func (s *Server) follow(ctx context.Context, t target, sockets chan struct{}) {
+// notifyTarget notifies one target, with retries, until no change is pending.
+func (s *Server) notifyTarget(ctx context.Context, t target, sockets chan struct{}) {
 	log := s.cfg.Logger.With("zone", t.origin, "secondary", t.address)
-	for s.notices.take(t) {
+	for s.notices.popDue(t) {
 		failed := false
 		for wait := notifyFirst; ; wait = min(2*wait, notifyLast) {
 			started := time.Now()
-			err := s.tell(ctx, t, min(wait, 2*notifyFirst), sockets, log)
+			err := s.sendNotify(ctx, t, min(wait, 2*notifyFirst), sockets, log)
 			if ctx.Err() != nil {
 				return
 			}
@@ -163,7 +162,7 @@ func (s *Server) follow(ctx context.Context, t target, sockets chan struct{}) {
 			if !pause(ctx, wait-time.Since(started)) {
 				return
 			}
-			s.notices.speakFor(t)
+			s.notices.clearDue(t)
 		}
 		if failed {
 			log.Info("secondary answers again")
@@ -188,9 +187,9 @@ var (
 	errGone     = errors.New("the zone or its secondary is gone")
 )
 
-// tell sends one NOTIFY of the version that is being answered from and waits for the answer. Where the zone or the secondary is
-// none any more, it is errGone.
-func (s *Server) tell(ctx context.Context, t target, wait time.Duration, sockets chan struct{}, log *slog.Logger) error {
+// sendNotify sends one NOTIFY for the current version and waits for the response. It returns errGone if the zone or the secondary was
+// removed.
+func (s *Server) sendNotify(ctx context.Context, t target, wait time.Duration, sockets chan struct{}, log *slog.Logger) error {
 	select {
 	case sockets <- struct{}{}:
 		defer func() { <-sockets }()
@@ -207,7 +206,7 @@ func (s *Server) tell(ctx context.Context, t target, wait time.Duration, sockets
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // That ends the reading; there is nothing to lose.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // Closing interrupts the read.
 	defer func() {
 		if stop() {
 			_ = conn.Close()
@@ -226,7 +225,7 @@ func (s *Server) tell(ctx context.Context, t target, wait time.Duration, sockets
 	}
 	code, err := a.read(conn)
 	switch {
-	case err != nil || !s.notices.answered(t, code):
+	case err != nil || !s.notices.recordCode(t, code):
 	case code == zone.Success:
 		log.Info("secondary wants to be notified again")
 	default:
@@ -254,12 +253,12 @@ type awaited struct {
 	session *tsig.Session
 }
 
-// read waits for the answer and returns its code. What is no answer to the query, or not signed as it has to be, might be sent
-// by anybody and is passed over, but named if nothing better comes.
+// read waits for the response and returns its code. It ignores unrelated or badly signed messages, which anybody could send, but returns
+// the last such error if no valid response arrives.
 func (a awaited) read(conn net.Conn) (zone.Rcode, error) {
 	buf := make([]byte, 4096)
 	wrong := errNoAnswer
-	// The bound is for a flood: it must not keep the reader busy for as long as it lasts.
+	// The bound keeps a flood from occupying the reader.
 	for range 64 {
 		n, err := conn.Read(buf)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -280,7 +279,7 @@ func (a awaited) read(conn net.Conn) (zone.Rcode, error) {
 func (a awaited) accept(msg []byte) (zone.Rcode, error) {
 	const response, opcode = 0x80, 0x78
 	if len(msg) < headerSize || [2]byte(msg) != [2]byte(a.query) || msg[2]&response == 0 || msg[2]&opcode != a.query[2]&opcode {
-		return 0, errors.New("what came is no answer to this")
+		return 0, errors.New("the response does not match the NOTIFY")
 	}
 	if a.session != nil {
 		if _, err := a.session.Accept(msg, time.Now()); err != nil {

@@ -71,14 +71,14 @@ func (r *request) answer(ctx context.Context, query []byte) error {
 	case r.isTransfer():
 		return r.transfer(ctx)
 	}
-	return r.refuse(zone.Refused, prohibited) // We have no primary that could tell us something.
+	return r.refuse(zone.Refused, prohibited) // A primary accepts no NOTIFY.
 }
 
 func (r *request) isTransfer() bool {
 	return r.q.Opcode() == zone.OpcodeQuery && (r.q.Type() == zone.TypeAXFR || r.q.Type() == zone.TypeIXFR)
 }
 
-// limit returns how large the answer may be, in octets, TSIG record left aside.
+// limit returns the answer's size limit in octets, excluding the TSIG record.
 func (r *request) limit() int {
 	limit := zone.MaxMessage
 	if !r.tcp {
@@ -106,7 +106,7 @@ func (r *request) reply(msg []byte) error {
 	if r.session == nil {
 		return r.send(msg)
 	}
-	again := *r.session // A message that was not sent is not what the next one follows.
+	again := *r.session // A retry must not chain to the MAC of an unsent message.
 	err := r.send(r.session.Sign(msg, time.Now()))
 	if err != nil && !r.tcp && again.Code() == tsig.OK {
 		err = r.send(again.Sign(r.truncated(), time.Now()))
@@ -122,7 +122,7 @@ func (r *request) truncated() []byte {
 	return msg
 }
 
-// question answers an ordinary question, as secondaries ask for the SOA.
+// question answers an ordinary query, such as a secondary's for the SOA.
 func (r *request) question(ctx context.Context) error {
 	msg, outcome := r.set.Answer(nil, &r.q, &zone.Reply{Max: r.limit(), Options: r.options})
 	switch outcome {
@@ -137,7 +137,7 @@ func (r *request) question(ctx context.Context) error {
 	return r.reply(msg)
 }
 
-// transfer answers AXFR and IXFR with a good key.
+// transfer answers an authenticated AXFR or IXFR.
 func (r *request) transfer(ctx context.Context) error {
 	z, incremental := r.zone, r.q.Type() == zone.TypeIXFR
 	var serial uint32
@@ -146,7 +146,7 @@ func (r *request) transfer(ctx context.Context) error {
 		return r.refuse(zone.NotAuthoritative, nil)
 	case z.Mode() == zone.Online:
 		return r.refuse(zone.Refused, prohibited)
-	case !r.tcp && !incremental: // RFC 5936 section 4.2: there is no such thing.
+	case !r.tcp && !incremental: // AXFR is not defined over UDP (RFC 5936 section 4.2).
 		return r.refuse(zone.FormatError, nil)
 	}
 	if incremental {
@@ -203,8 +203,8 @@ func (w *writer) zone(z *zone.Zone) error {
 	return w.all(appendRecord(buf[:0], z.SOA()))
 }
 
-// difference writes what leads from the version with the serial to the zone (RFC 1995 section 4), or the whole zone where that
-// is not known or no shorter. It returns which.
+// difference writes the changes since a serial (RFC 1995 section 4), or the whole zone if they are unknown or no shorter. It returns "IXFR"
+// or "AXFR" accordingly.
 func (w *writer) difference(z *zone.Zone, j *Journal, serial uint32) (string, error) {
 	deltas, size, ok := j.between(serial, z.Serial())
 	if !ok || !longer(z, size) {

@@ -14,12 +14,11 @@ import (
 
 // Config of a Server.
 type Config struct {
-	// Set returns the zones that are being answered from. Required.
+	// Set returns the zones being served. Required.
 	Set func() *zone.Set
-	// Policy returns who may have copies of a zone, whose origin is in lower case with final dot. Required.
+	// Policy returns a zone's transfer policy. The origin is in lower case with final dot. Required.
 	Policy func(origin string) Policy
-	// Online answers questions for signatures of zones that are signed online, where the question came with a TSIG record. It
-	// gets the query without that. Nil: SERVFAIL.
+	// Online answers TSIG-signed DO queries for online-signed zones. It gets the query without the TSIG record. Nil means SERVFAIL.
 	Online func(ctx context.Context, set *zone.Set, query []byte, tcp bool) []byte
 	// Logger is required.
 	Logger *slog.Logger
@@ -27,11 +26,11 @@ type Config struct {
 	JournalSize int
 	// MaxTransfers bounds the transfers that are sent at a time; further ones wait. Zero means 16.
 	MaxTransfers int
-	// Dial opens the way to a secondary for NOTIFY. Nil means UDP from any address.
+	// Dial connects to a secondary for NOTIFY. Nil means UDP from any address.
 	Dial func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 }
 
-// Policy says who may have copies of a zone. The zero Policy is nobody.
+// Policy controls who may transfer a zone. The zero value allows nobody.
 type Policy struct {
 	// Keys authorize transfers and may sign other queries for the zone. A matching name is not enough: another zone's key of the same
 	// name grants no access.
@@ -77,7 +76,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	return &Server{
 		cfg: cfg, slots: make(chan struct{}, cfg.MaxTransfers), journals: map[string]*Journal{},
-		notices: notices{wake: make(chan struct{}, 1), news: map[string]bool{}, codes: map[target]zone.Rcode{}},
+		notices: notices{wake: make(chan struct{}, 1), changed: map[string]bool{}, codes: map[target]zone.Rcode{}},
 	}, nil
 }
 
@@ -114,9 +113,8 @@ func (s *Server) forget(origin string) {
 	delete(s.journals, origin)
 }
 
-// Special answers a message that is more than a question: a transfer, a NOTIFY, or one with a TSIG record. It calls send for
-// each message of the answer; send must not keep the octets. The options are for the OPT record of the first one. Errors are
-// those of send and of ctx.
+// Special answers a transfer, a NOTIFY or a TSIG-signed query. It calls send for each response message, which send must not retain. The
+// options go into the first message's OPT record. Errors come from send or ctx.
 func (s *Server) Special(ctx context.Context, from netip.AddrPort, query []byte, tcp bool, options []byte, send func(msg []byte) error) error {
 	r := request{server: s, set: s.cfg.Set(), from: from, tcp: tcp, options: options, send: send}
 	return r.answer(ctx, query)

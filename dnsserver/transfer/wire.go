@@ -15,7 +15,7 @@ const (
 	classIN = 1
 )
 
-// appendName appends the wire form of a name that a zone has, and which therefore has one.
+// appendName appends the wire form of a name from a zone, which is always valid.
 func appendName(dst []byte, name string) []byte {
 	named, err := zone.AppendName(dst, name)
 	if err != nil {
@@ -24,7 +24,7 @@ func appendName(dst []byte, name string) []byte {
 	return named
 }
 
-// appendRecord appends a record with its whole owner.
+// appendRecord appends a record with an uncompressed owner.
 func appendRecord(dst []byte, r zone.Record) []byte { return appendBody(appendName(dst, r.Name), r) }
 
 // appendBody appends what follows a record's owner.
@@ -36,7 +36,7 @@ func appendBody(dst []byte, r zone.Record) []byte {
 	return append(dst, r.Data...)
 }
 
-// cut splits the first record off what appendRecord made, into its owner and what follows that.
+// cut splits the first record off the output of appendRecord.
 func cut(records []byte) (owner, body, rest []byte) {
 	n := 0
 	for records[n] != 0 {
@@ -47,8 +47,8 @@ func cut(records []byte) (owner, body, rest []byte) {
 	return records[:n], records[n:end], records[end:]
 }
 
-// requestSerial returns the serial of the version that the sender of an IXFR query has: that of the SOA record which is its
-// authority section (RFC 1995 section 3). The message is otherwise well-formed; its question's name has the given size.
+// requestSerial returns the serial of the SOA in an IXFR query's authority section (RFC 1995 section 3). The message must be otherwise
+// well-formed. name is the length of the question's name.
 func requestSerial(msg []byte, name int) (uint32, bool) {
 	if binary.BigEndian.Uint16(msg[6:]) != 0 || binary.BigEndian.Uint16(msg[8:]) != 1 {
 		return 0, false

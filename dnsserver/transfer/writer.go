@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// messageSize is how large the messages of a transfer are made, in octets; a record that is larger itself gets one of its own.
+// messageSize is the target size of a transfer's messages, in octets. A larger record gets a message of its own.
 const messageSize = 32 << 10
 
 // maxPointer is the largest offset that a compression pointer reaches (RFC 1035 section 4.1.4).
@@ -28,7 +28,7 @@ type writer struct {
 	head, opt []byte
 	origin    []byte
 	buf       []byte
-	// names are the offsets of the names in the message that others may end in; last and lastAt are the owner before.
+	// names holds the offsets of suffixes for compression. last and lastAt are the previous owner and its offset.
 	names  map[string]uint16
 	last   []byte
 	lastAt int
@@ -106,8 +106,8 @@ func (w *writer) put(owner, body []byte) {
 	w.buf = append(w.buf, body...)
 }
 
-// putOwner appends a name, from the longest end on that the message already has as a pointer to that. What stands before is
-// noted for others, but not the name as a whole unless it is the origin: names have their records together.
+// putOwner appends a name, with its longest known suffix as a pointer, and records its other suffixes. The full name is recorded only for
+// the origin, because a name's records are adjacent.
 func (w *writer) putOwner(msg, owner []byte) []byte {
 	for i := 0; owner[i] != 0; i += 1 + int(owner[i]) {
 		if at, ok := w.names[string(owner[i:])]; ok {

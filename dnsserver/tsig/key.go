@@ -70,8 +70,7 @@ type Key struct {
 	secret    string
 }
 
-// NewKey makes a key; a final dot of its name is optional. It refuses names that are no domain names and secrets shorter than
-// [MinSecret].
+// NewKey returns a key. The name must be a domain name, with optional final dot, and the secret at least [MinSecret] octets.
 func NewKey(name string, algorithm Algorithm, secret []byte) (Key, error) {
 	if algorithm < SHA256 || algorithm > SHA512 {
 		return Key{}, fmt.Errorf("tsig key %q: no algorithm", name)
@@ -92,7 +91,7 @@ func NewKey(name string, algorithm Algorithm, secret []byte) (Key, error) {
 	return Key{name: string(append(wire, 0)), algorithm: algorithm, secret: string(secret)}, nil
 }
 
-// IsZero reports whether k is no key.
+// IsZero reports whether k is the zero Key.
 func (k Key) IsZero() bool { return k.name == "" }
 
 // Name returns the key's name in lower case, without final dot.

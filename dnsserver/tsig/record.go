@@ -24,7 +24,7 @@ const (
 	fixed = 10
 )
 
-// record is the TSIG record of a message (RFC 8945 section 4.2). Its slices lie in the message.
+// record is the TSIG record of a message (RFC 8945 section 4.2). Its slices alias the message.
 type record struct {
 	// start is the record's offset in the message.
 	start int

@@ -47,12 +47,12 @@ const MaxFudge = 300 * time.Second
 // Session is one query and its answers. It is not safe for concurrent use.
 type Session struct {
 	key Key
-	// name and algorithm are what the other side called them, also where we have no such key.
+	// name and algorithm are those that the peer sent, even if the key is unknown.
 	name, algorithm string
 	code            Code
 	// time is when the query was signed, in seconds since 1970.
 	time uint64
-	// last is the MAC of the message before; follows says that the next message is not the first answer.
+	// last is the previous message's MAC. follows is true after the first response.
 	last    []byte
 	follows bool
 }
@@ -106,7 +106,7 @@ func (s *Session) Sign(msg []byte, now time.Time) []byte {
 	case BadKey, BadSignature:
 		return r.append(msg)
 	case BadTime:
-		// The client's time makes the answer's MAC valid for it; ours tells it how far it is off.
+		// Sign with the client's time so that it accepts the error, and include ours so that it can compute the skew.
 		r.other = appendTime(nil, r.time)
 		r.time = s.time
 	}

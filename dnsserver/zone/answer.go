@@ -23,14 +23,14 @@ const (
 // maxChain bounds the aliases that one answer follows.
 const maxChain = 8
 
-// answer is an answer in the making.
+// answer is a response under construction.
 type answer struct {
 	set   *Set
 	q     *Query
 	r     *Reply
 	out   []byte
 	start int
-	// limit is how long out may get, OPT left aside.
+	// limit bounds len(out), excluding the OPT record.
 	limit int
 	// owner is the offset in the message of the name that is being looked up.
 	owner int
@@ -53,7 +53,7 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 		q.place = place{}
 		return dst, Sign
 	}
-	// Field by field: a literal is copied in larger pieces than it was written in, for which the processor has to wait.
+	// Assign field by field. A literal would be copied with wider loads than it was stored with, which stalls the processor.
 	var a answer
 	a.set, a.q, a.r = s, q, r
 	a.start, a.owner = len(dst), headerSize
@@ -66,7 +66,7 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	if int(q.end) <= r.Max { // Without the question, owners would point to nothing.
 		outcome, code = a.lookup(z, q.name[:size])
 	}
-	q.place = place{} // It would keep zones alive that nobody serves any more.
+	q.place = place{} // Do not keep old zones in memory.
 	switch outcome {
 	case Foreign, Sign:
 		return dst, outcome
@@ -79,7 +79,7 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	return q.finish(a.out, a.start, code, r), outcome
 }
 
-// lookup answers about a name, of which rel is what stands before the zone's origin, and follows aliases.
+// lookup answers for a name relative to the zone's origin, and follows aliases.
 func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 	outcome, code, alias := a.step(z, rel)
 	if alias == "" {
@@ -89,7 +89,7 @@ func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 	var chain [maxChain]string
 	for i := range chain {
 		if slices.Contains(chain[:i], alias) || alias == string(a.q.Name()) {
-			return Positive, Success // A ring of aliases has been gone through once.
+			return Positive, Success // The aliases form a loop.
 		}
 		chain[i] = alias
 		wire := name[:copy(name[:], alias)]
@@ -107,7 +107,7 @@ func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 	return Positive, Success
 }
 
-// node returns what a name has; the question's own may have been looked up already.
+// node looks up a name, using the result of ParseAll for the question's own name.
 func (a *answer) node(z *Zone, rel []byte) (node, bool) {
 	if p := &a.q.place; a.owner == headerSize && p.set == a.set && p.set != nil {
 		return p.shard.findFrom(int(p.first), p.hash, rel)
@@ -115,7 +115,7 @@ func (a *answer) node(z *Zone, rel []byte) (node, bool) {
 	return z.node(rel)
 }
 
-// step answers about one name. Where that is an alias, it returns the target, which is then what owner is the offset of.
+// step answers for one name. For an alias it returns the target, and sets owner to the target's offset.
 func (a *answer) step(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias string) {
 	signed := a.q.do && z.mode == Presigned
 	n, ok := a.node(z, rel)
@@ -182,14 +182,14 @@ func (a *answer) put(s rrset, section, owner int, signed bool) bool {
 	return true
 }
 
-// point makes an offset the owner of all records, which are in the form of answers.
+// point sets the owner of encoded records to a compression pointer to an offset.
 func point(records []byte, owner int) {
 	for i := 0; i < len(records); i += fixed + int(records[i+10])<<8 + int(records[i+11]) {
 		records[i], records[i+1] = 0xc0|byte(owner>>8), byte(owner)
 	}
 }
 
-// any answers ANY with the least that is an answer (RFC 8482): a record that says so or, where it had to be signed, one RRset.
+// any answers ANY minimally (RFC 8482): with a synthesized HINFO record or, if signatures are needed, with one RRset.
 func (a *answer) any(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) {
 	if n.empty() {
 		return a.negative(z, rel, NoData, signed)
@@ -227,17 +227,16 @@ func (a *answer) allSignatures(z *Zone, n node, rel []byte, signed bool) (Outcom
 	return Positive, Success
 }
 
-// negative answers that there is no such name, or no such data, with the SOA (RFC 2308) and, where they are asked for,
-// the NSEC records that prove it (RFC 4035 section 3.1.3).
+// negative adds the SOA of a negative answer (RFC 2308) and, if requested, the NSEC records that prove it (RFC 4035 section 3.1.3).
 func (a *answer) negative(z *Zone, rel []byte, outcome Outcome, signed bool) (Outcome, Rcode) {
 	if z.partial && a.q.typ != TypeA && a.q.typ != TypeAAAA && a.q.typ != TypePTR && a.q.typ != TypeANY {
-		return Foreign, Success // The name is known for its addresses alone.
+		return Foreign, Success // A partial zone has only address and PTR records.
 	}
 	code := Success
 	if outcome == NoName {
 		code = NameError // Also behind an alias (RFC 6604 section 2.1).
 	}
-	// Only an origin near the longest makes it too large; without the SOA it could not be remembered.
+	// The SOA is required for negative caching. It fails to fit only if the origin is extremely long.
 	if !a.put(z.negative, 8, a.owner+len(rel), signed) {
 		return Truncated, code
 	}
@@ -250,8 +249,7 @@ func (a *answer) negative(z *Zone, rel []byte, outcome Outcome, signed bool) (Ou
 // maxExtra bounds the names whose addresses one answer adds.
 const maxExtra = 32
 
-// additional adds the addresses of the targets of SRV and NS records, which stand at an offset of the message. They are a
-// courtesy: what has no room is left out.
+// additional adds the addresses of the targets of the SRV or NS records at a message offset. Those that do not fit are omitted.
 func (a *answer) additional(s rrset, at int) {
 	skip := 0
 	switch s.typ() {

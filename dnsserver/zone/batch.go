@@ -16,7 +16,7 @@ type place struct {
 	shard shard
 	// first is the first entry of the shard that may be the name's, or -1.
 	first int32
-	// size is what the name has before the zone's origin, in octets.
+	// size is the length of the relative name, in octets.
 	size uint8
 }
 
@@ -39,7 +39,7 @@ func (s *Set) ParseAll(messages [][]byte, queries []Query, verdicts []Verdict) {
 	}
 }
 
-// locate finds a question's zone and begins to fetch where its name's shard is. The apex is at hand.
+// locate finds a question's zone and prefetches its directory entry. The apex needs no lookup.
 func (s *Set) locate(q *Query) {
 	z, size := s.zoneOf(q.Name())
 	if z == nil || size == 0 {
@@ -51,7 +51,7 @@ func (s *Set) locate(q *Query) {
 	z.names.prefetch(z.names.index(p.hash))
 }
 
-// toShard begins to fetch the head of the shard.
+// toShard prefetches the shard's header.
 func (p *place) toShard() {
 	if p.set == nil {
 		return
@@ -61,7 +61,7 @@ func (p *place) toShard() {
 	}
 }
 
-// toEntry begins to fetch the entry; most have no more than two lines.
+// toEntry prefetches the name's entry. Most fit in two cache lines.
 func (p *place) toEntry() {
 	if p.shard == "" {
 		return
@@ -78,7 +78,7 @@ func (p *place) toEntry() {
 	}
 }
 
-// prefetch begins to fetch what [directory.at] returns. That would look at the page, whether there is one, and wait for it.
+// prefetch prefetches the result of [directory.at]. Calling that would stall, because its nil check reads the page.
 func (d *directory) prefetch(i int) {
 	prefetch(unsafe.Add(unsafe.Pointer(d.pages[i/pageSize]), uintptr(i%pageSize)*unsafe.Sizeof(shard(""))))
 }

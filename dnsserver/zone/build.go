@@ -12,8 +12,8 @@ import (
 	"sort"
 )
 
-// Build makes a zone. It refuses names outside the origin, malformed names and data, wildcards and delegations, records
-// that may not stand at one name, a second PTR among them, and more records of one name and type than fit a message.
+// Build makes a zone. It rejects names outside the origin, malformed names and data, wildcards, delegations, conflicting records at one
+// name (such as a second PTR), and RRsets that do not fit a message.
 func Build(cfg Config) (*Zone, error) {
 	origin, err := AppendName(nil, cfg.Origin)
 	if err != nil {
@@ -32,12 +32,12 @@ type builder struct {
 	*Zone
 	encoder encoder
 	seed    maphash.Seed
-	// records are those of the configuration and the addresses of name servers, numbered through.
+	// records are the configured records and the name servers' addresses, numbered consecutively.
 	records [2][]Record
-	// arena holds the names of items, before the origin.
+	// arena holds the items' relative names.
 	arena []byte
 	items []item
-	// children counts the names right below others than the origin.
+	// children counts the direct children of each name except the origin.
 	children map[string]*uint32
 }
 
@@ -146,11 +146,11 @@ func (b *builder) collect() (apex []Record, err error) {
 	if b.partial {
 		return apex, nil
 	}
-	// Every name between the origin and a name with data exists (RFC 8020: NXDOMAIN speaks for all below).
+	// Add empty non-terminals, because NXDOMAIN would deny all names below (RFC 8020).
 	sorted := len(b.items)
 	for i, it := range b.items[:sorted] {
 		if i == 0 || !b.same(it, b.items[i-1]) {
-			b.born(sorted, b.rel(it))
+			b.addToParent(sorted, b.rel(it))
 		}
 	}
 	if len(b.items) > sorted {
@@ -165,8 +165,8 @@ func (b *builder) add(start int, record uint32) {
 	b.items = append(b.items, item{hash: maphash.Bytes(b.seed, rel), off: uint32(start), record: record, size: uint8(len(rel))})
 }
 
-// born counts a name among its parent's children, and makes that exist. The first sorted items are those with data.
-func (b *builder) born(sorted int, rel []byte) {
+// addToParent counts a name as its parent's child, and creates missing ancestors. items[:sorted] are the names with data.
+func (b *builder) addToParent(sorted int, rel []byte) {
 	for rel = rel[1+int(rel[0]):]; len(rel) > 0; rel = rel[1+int(rel[0]):] {
 		if n := b.children[string(rel)]; n != nil {
 			*n++
@@ -189,7 +189,7 @@ func (b *builder) compare(x, y item) int {
 	return cmp.Or(cmp.Compare(x.hash, y.hash), bytes.Compare(b.rel(x), b.rel(y)))
 }
 
-// byHash sorts items. The packages' users are small machines too: sort.Sort is one function for all types.
+// byHash sorts items. Unlike a generic sort, sort.Sort adds no code per type, which keeps the agent small.
 type byHash struct{ *builder }
 
 func (b byHash) Len() int           { return len(b.items) }

@@ -26,13 +26,13 @@ func (z *Zone) With(serial uint32, changes []Change) (*Zone, error) {
 	return &next, nil
 }
 
-// changer makes a zone of another.
+// changer derives a zone from another.
 type changer struct {
 	*Zone
 	old     *Zone
 	encoder encoder
 	buf     []byte
-	// pending is what names have from now on; the empty node says that they are gone.
+	// pending holds the new nodes by relative name. An empty one marks a removal.
 	pending map[string]node
 	count   int
 }
@@ -69,7 +69,7 @@ func (c *changer) change(serial uint32, changes []Change) error {
 	return nil
 }
 
-// check returns what a change's name has before the origin, and its records.
+// check validates a change, and returns its relative name and a copy of its records.
 func (c *changer) check(change Change) (rel string, records []Record, err error) {
 	wire, err := c.appendRelativeName(c.buf[:0], change.Name)
 	if err != nil {
@@ -114,7 +114,7 @@ func (c *changer) get(rel string) node {
 	return n
 }
 
-// put replaces a node, and counts the name among its parent's children, which may make that exist or go.
+// put replaces a node and updates its ancestors' child counts, which may add or remove empty non-terminals.
 func (c *changer) put(rel string, old, next node) {
 	for {
 		c.pending[rel] = next
@@ -168,7 +168,7 @@ func (c *changer) commit() {
 	}
 }
 
-// setApex makes what the origin has, and the records that the answers of all names share.
+// setApex encodes the origin's records, and the shared records of negative and ANY answers.
 func (z *Zone) setApex(e *encoder, records []Record) error {
 	negative := []Record{{Type: TypeSOA, TTL: min(z.ttl, binary.BigEndian.Uint32(z.soa[len(z.soa)-4:])), Data: z.soa}}
 	for _, r := range records {
@@ -195,7 +195,7 @@ func (z *Zone) setApex(e *encoder, records []Record) error {
 	return nil
 }
 
-// appendRelative checks a record by itself and appends what its name has before the origin.
+// appendRelative validates a record and appends its relative name.
 func (z *Zone) appendRelative(dst []byte, r Record) ([]byte, error) {
 	dst, err := z.appendRelativeName(dst, r.Name)
 	if err != nil {
@@ -224,5 +224,5 @@ func (z *Zone) appendRelativeName(dst []byte, name string) ([]byte, error) {
 	return dst[:len(dst)-len(z.origin)], nil
 }
 
-// text returns the presentation form of a name, of which rel stands before the origin.
+// text returns the absolute presentation form of a relative name.
 func (z *Zone) text(rel []byte) string { return textOf(slices.Concat(rel, z.origin)) }

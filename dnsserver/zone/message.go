@@ -5,7 +5,7 @@ import "encoding/binary"
 // Type is a record type (IANA DNS parameters).
 type Type uint16
 
-// The types that the package and its users know.
+// Record types.
 const (
 	TypeA       Type = 1
 	TypeNS      Type = 2
@@ -35,7 +35,7 @@ const (
 // Rcode is a response code (RFC 1035 section 4.1.1, RFC 6891 section 9).
 type Rcode uint16
 
-// The codes that the package and its users answer with.
+// Response codes.
 const (
 	Success          Rcode = 0
 	FormatError      Rcode = 1
@@ -76,7 +76,7 @@ const (
 	questionTail = 4
 )
 
-// MinUDP is what every client takes over UDP, in octets (RFC 1035 section 4.2.1).
+// MinUDP is the UDP message size that every client accepts, in octets (RFC 1035 section 4.2.1).
 const MinUDP = 512
 
 // MaxUDP is the largest answer over UDP, in octets: it fits any path without fragments (DNS flag day 2020).
@@ -110,7 +110,7 @@ func (q *Query) begin(dst []byte, code Rcode, flags byte, limit int) []byte {
 	return dst
 }
 
-// finish appends the OPT record, where there was one and there is room, to the message that starts at start.
+// finish appends an OPT record to the message at dst[start:], if the query had one and it fits.
 func (q *Query) finish(dst []byte, start int, code Rcode, r *Reply) []byte {
 	room := r.Max - (len(dst) - start)
 	if !q.edns || int(q.end) > r.Max || room < optSize {
@@ -129,7 +129,7 @@ func (q *Query) finish(dst []byte, start int, code Rcode, r *Reply) []byte {
 	return append(dst, options...)
 }
 
-// WithOptions adds EDNS options to a message that ends in an OPT record without any; to others it adds none.
+// WithOptions adds EDNS options to a message that ends in an empty OPT record. It returns other messages unchanged.
 func WithOptions(msg, options []byte) []byte {
 	if len(msg) < optSize || len(options) == 0 {
 		return msg
@@ -143,12 +143,12 @@ func WithOptions(msg, options []byte) []byte {
 	return msg
 }
 
-// Refuse appends an answer that holds nothing but the code. For a message that was to be dropped it appends nothing.
+// Refuse appends an answer with a code and no records. It appends nothing for a message with the verdict Drop.
 func (q *Query) Refuse(dst []byte, code Rcode, r *Reply) []byte {
 	if len(q.msg) < headerSize {
 		return dst
 	}
-	q.place = place{} // Nothing is answered from there.
+	q.place = place{} // Do not keep old zones in memory.
 	start := len(dst)
 	return q.finish(q.begin(dst, code, 0, r.Max), start, code, r)
 }
@@ -166,8 +166,8 @@ func Failure(dst, msg []byte, code Rcode) []byte {
 	return q.Refuse(dst, code, &Reply{Max: MaxMessage})
 }
 
-// CapTTL lowers the TTLs of all records of a message to at most the given number of seconds. It reports whether the
-// message is well-formed; one that is not is left as it is from the fault on.
+// CapTTL lowers all TTLs in a message to at most seconds, and reports whether the message is well-formed. A malformed one may be partly
+// modified.
 func CapTTL(msg []byte, seconds uint32) bool {
 	if len(msg) < headerSize {
 		return false
@@ -185,7 +185,7 @@ func CapTTL(msg []byte, seconds uint32) bool {
 		if !ok || next+10 > len(msg) {
 			return false
 		}
-		// The field of OPT is no TTL.
+		// OPT uses the TTL field for flags.
 		if ttl := msg[next+4 : next+8]; Type(binary.BigEndian.Uint16(msg[next:])) != typeOPT && binary.BigEndian.Uint32(ttl) > seconds {
 			binary.BigEndian.PutUint32(ttl, seconds)
 		}

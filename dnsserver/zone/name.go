@@ -11,8 +11,8 @@ const (
 	maxLabel = 63
 )
 
-// AppendName appends the wire form (RFC 1035 section 3.1) of an absolute name in lower case; a final dot is optional.
-// Escapes are not known: the names of this project are host names.
+// AppendName appends the wire form (RFC 1035 section 3.1) of an absolute name in lower case. A final dot is optional. Escapes are not
+// supported, since host names need none.
 func AppendName(dst []byte, name string) ([]byte, error) {
 	start := len(dst)
 	trimmed := strings.TrimSuffix(name, ".")
@@ -45,7 +45,7 @@ func lower(c byte) byte {
 	return c
 }
 
-// scanName returns the offset behind the name at off, which must not be compressed.
+// scanName returns the offset after the name at off, which must not be compressed.
 func scanName[T string | []byte](msg T, off int) (int, bool) {
 	start := off
 	for off < len(msg) {
@@ -62,7 +62,7 @@ func scanName[T string | []byte](msg T, off int) (int, bool) {
 	return 0, false
 }
 
-// SkipName returns the offset behind the name at off, which may end in a compression pointer. The pointer is not followed.
+// SkipName returns the offset after the name at off, which may end in a compression pointer. The pointer is not followed.
 func SkipName(msg []byte, off int) (int, bool) {
 	start := off
 	for off < len(msg) && off-start < maxName {
@@ -100,8 +100,8 @@ func Labels(name []byte) (n int) {
 	return n
 }
 
-// TextName returns the presentation form, with final dot, of an uncompressed wire name; octets that are not those of host
-// names come as they are. It is empty where data is no name.
+// TextName returns the presentation form of an uncompressed wire name, with final dot and without escaping. It returns "" for an invalid
+// name.
 func TextName[T string | []byte](data T) string {
 	if end, ok := scanName(data, 0); !ok || end != len(data) {
 		return ""

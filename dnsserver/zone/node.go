@@ -18,8 +18,8 @@ const MaxAddresses = maxAnswer / 28
 // fixed is the size of a record without its data, whose owner is a compression pointer (RFC 1035 section 4.1.4).
 const fixed = 12
 
-// A node is what a name has: the number of names right below it (a varint; not counted at the apex), the number of its
-// RRsets, and these in order of type. It is an empty non-terminal where that number is 0.
+// A node encodes a name's data: the number of its direct children (a varint; not counted at the apex), the number of RRsets, and the RRsets
+// in order of type. A node without RRsets is an empty non-terminal.
 type node string
 
 // sets returns where the RRsets begin, and their number.
@@ -65,9 +65,9 @@ func (n node) find(typ Type) rrset {
 	return ""
 }
 
-// An rrset is a header - type, number of records, their octets, their size where all are alike and may be rotated (else
-// 0), and number and octets of the signatures - and the records and signatures in the form of answers, with the
-// question's name as owner. It may have other octets behind it.
+// An rrset is a header followed by records and signatures, encoded as in an answer with the question's name as owner. The header holds the
+// type, the records' count and total size, the size of one record if they may be rotated (else 0), and the signatures' count and total
+// size. The string may extend past the RRset.
 type rrset string
 
 const rrsetSize = 10
@@ -81,26 +81,24 @@ func (s rrset) sigCount() int   { return int(s[7]) }
 func (s rrset) sigSize() int    { return s.u16(8) }
 func (s rrset) len() int        { return rrsetSize + s.size() + s.sigSize() }
 
-// records returns the records, signatures the signatures.
 func (s rrset) records() string    { return string(s[rrsetSize : rrsetSize+s.size()]) }
 func (s rrset) signatures() string { return string(s[rrsetSize+s.size() : s.len()]) }
 
-// dataSize returns the size of the data of a record in the form of answers.
+// dataSize returns the RDLENGTH of an encoded record.
 func dataSize(record string) int { return int(record[10])<<8 | int(record[11]) }
 
-// ttlOf returns its TTL.
 func ttlOf(record string) uint32 {
 	return uint32(record[6])<<24 | uint32(record[7])<<16 | uint32(record[8])<<8 | uint32(record[9])
 }
 
-// encoder makes nodes. Its buffers are used again.
+// encoder encodes nodes, reusing its buffers.
 type encoder struct {
 	ttl     uint32
 	records []Record
 	sorting byType
 }
 
-// encode appends the node of a name with these records, whose order it changes. They have passed check.
+// encode appends the node for a name's records, which must have passed check. It reorders them.
 func (e *encoder) encode(dst []byte, records []Record, children uint32) ([]byte, error) {
 	e.sorting = records
 	sort.Sort(&e.sorting)
@@ -131,8 +129,7 @@ func (e *encoder) encode(dst []byte, records []Record, children uint32) ([]byte,
 	return dst, nil
 }
 
-// split takes the signatures out of sorted records. Those of one type lie together, since what they cover comes first in
-// them.
+// split separates the signatures from sorted records. They stay grouped by covered type, which is their first field.
 func (e *encoder) split(records []Record) (plain, sigs []Record) {
 	at := prefix(records, func(r Record) bool { return r.Type < TypeRRSIG })
 	end := at + prefix(records[at:], func(r Record) bool { return r.Type == TypeRRSIG })
@@ -143,7 +140,7 @@ func (e *encoder) split(records []Record) (plain, sigs []Record) {
 	return e.records, records[at:end]
 }
 
-// prefix returns how many records at the beginning are alike.
+// prefix returns the number of leading records that match.
 func prefix(records []Record, alike func(Record) bool) (n int) {
 	for n < len(records) && alike(records[n]) {
 		n++
@@ -178,7 +175,7 @@ func (e *encoder) set(dst []byte, records, sigs []Record) ([]byte, error) {
 	return dst, nil
 }
 
-// appendRecords appends records in the form of answers, as long as they fit one.
+// appendRecords appends encoded records. It fails if they do not fit one message.
 func appendRecords(dst []byte, records []Record, ttl uint32) ([]byte, error) {
 	start := len(dst)
 	for _, r := range records {
@@ -200,7 +197,7 @@ func appendRecord(dst []byte, typ Type, ttl uint32, data []byte) []byte {
 // covered returns the type that a signature covers.
 func covered(r Record) Type { return Type(binary.BigEndian.Uint16(r.Data)) }
 
-// smallestTTL returns the TTL of an RRset, which is one (RFC 2181 section 5.2).
+// smallestTTL returns the TTL that all records of an RRset share (RFC 2181 section 5.2).
 func smallestTTL(records []Record, zone uint32) uint32 {
 	ttl := uint32(0)
 	for _, r := range records {
@@ -229,7 +226,7 @@ func compareRecords(a, b Record) int {
 	return bytes.Compare(a.Data, b.Data)
 }
 
-// distinct takes repetitions out of sorted records.
+// distinct removes duplicates from sorted records.
 func distinct(records []Record) []Record {
 	kept := 0
 	for i := range records {
@@ -241,7 +238,7 @@ func distinct(records []Record) []Record {
 	return records[:kept]
 }
 
-// checkTogether refuses what may not stand at one name. The records are sorted.
+// checkTogether rejects records that cannot coexist at one name. They must be sorted.
 func checkTogether(records []Record) error {
 	pointers, aliases, others := 0, 0, 0
 	for _, r := range records {

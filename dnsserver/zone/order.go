@@ -49,7 +49,7 @@ func newChunk(keys []string) chunk {
 	return chunk(b.String())
 }
 
-// search returns how many keys of a chunk are less than the given one, or equal to it where equal says so.
+// search returns the number of keys less than key or, if equal is set, less than or equal to it.
 func (c chunk) search(key []byte, equal bool) int {
 	low, high := 0, c.len()
 	for low < high {
@@ -96,7 +96,7 @@ func (o order) after(key []byte) string {
 	return ""
 }
 
-// place returns the chunk that a key belongs into, which is the first where the key is less than all.
+// place returns the index of the chunk for a key, or 0 if the key precedes all chunks.
 func (o order) place(key []byte) int {
 	low, high := 0, len(o)
 	for low < high {
@@ -118,12 +118,12 @@ func newOrder(keys []string) order {
 	return o
 }
 
-// with returns the order with keys added and without those that are gone; both are sorted and true.
+// with returns the order with keys added and removed. Both lists are sorted; added keys must be absent and gone keys present.
 func (o order) with(added, gone []string) order {
 	next := make(order, 0, len(o)+1)
 	var keys []string
 	for i := 0; i < max(len(o), 1); i++ {
-		// A chunk holds what is less than the next one's first key; a small one is put together with its neighbour.
+		// A chunk holds the keys below the next chunk's first. A small chunk is merged into the next.
 		mine := func(list []string) int {
 			if i+1 >= len(o) {
 				return len(list)
@@ -189,9 +189,8 @@ func pieces(keys []string) order {
 	return newOrder(keys)
 }
 
-// appendSortKey appends what compares, octet by octet, as a name does in canonical order: its labels from the last to the
-// first, an octet 0 behind each. An octet 0 in a label becomes 1; no zone has names with either. The name is what stands
-// before the origin, and no longer than its key.
+// appendSortKey appends a key whose byte order is the canonical order of relative names: the labels in reverse, each followed by a zero
+// octet. A zero octet within a label becomes 1; no zone has names with either. The key is as long as the name.
 func appendSortKey(dst, rel []byte) []byte {
 	var starts [maxName / 2]uint8
 	n := 0
@@ -209,7 +208,7 @@ func appendSortKey(dst, rel []byte) []byte {
 	return dst
 }
 
-// appendKeyName appends the name, before the origin, of a key.
+// appendKeyName appends the relative name of a sort key.
 func appendKeyName(dst []byte, key string) []byte {
 	for key != "" {
 		start := strings.LastIndexByte(key[:len(key)-1], 0) + 1

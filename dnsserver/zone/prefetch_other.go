@@ -4,5 +4,5 @@ package zone
 
 import "unsafe"
 
-// prefetch does nothing here: what it is for is only slower without.
+// prefetch is only an optimization, and does nothing on this architecture.
 func prefetch(unsafe.Pointer) {}

@@ -8,7 +8,7 @@ func (a *answer) denial(z *Zone, rel []byte, outcome Outcome) bool {
 			return a.put(n.find(TypeNSEC), 8, a.owner, true)
 		}
 	}
-	// An empty non-terminal has no NSEC; the one before proves that there is no data, as it does that there is no name.
+	// An empty non-terminal has no NSEC. As for a nonexistent name, its predecessor's NSEC is the proof.
 	var buf [maxName + 2]byte
 	first := z.order.before(appendSortKey(buf[:0], rel))
 	if !a.putDenial(z, first, origin) {
@@ -17,7 +17,7 @@ func (a *answer) denial(z *Zone, rel []byte, outcome Outcome) bool {
 	if outcome == NoData {
 		return true
 	}
-	// Nor is there a wildcard that would have been expanded: *.<closest encloser>.
+	// Also prove that there is no wildcard at the closest encloser.
 	for {
 		rel = rel[1+int(rel[0]):]
 		if _, ok := z.node(rel); ok {
@@ -28,8 +28,7 @@ func (a *answer) denial(z *Zone, rel []byte, outcome Outcome) bool {
 	return second == first || a.putDenial(z, second, origin)
 }
 
-// putDenial appends the NSEC record of the name that a sort key stands for, with its signatures. The zone's origin is at
-// an offset of the message.
+// putDenial appends the NSEC record and signatures of the name with a sort key. origin is the origin's offset in the message.
 func (a *answer) putDenial(z *Zone, key string, origin int) bool {
 	var buf [maxName]byte
 	rel := appendKeyName(buf[:0], key)
@@ -54,9 +53,8 @@ func (a *answer) putDenial(z *Zone, key string, origin int) bool {
 	return true
 }
 
-// Neighbours returns the names with data right before and after a name in canonical order (RFC 4034 section 6.1), whether
-// or not it exists itself: the order is a ring that begins with the origin. Only presigned zones keep the order; for
-// others, and for what is no name of the zone, both are the origin.
+// Neighbours returns the names with data that precede and follow a name in canonical order (RFC 4034 section 6.1), which wraps around to
+// the origin. The name need not exist. Both are the origin if the zone is not presigned or the name is outside it.
 func (z *Zone) Neighbours(name string) (before, after string) {
 	rel, err := z.appendRelativeName(nil, name)
 	if err != nil {

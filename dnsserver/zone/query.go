@@ -2,11 +2,11 @@ package zone
 
 import "encoding/binary"
 
-// Query is a parsed query. It refers to the message that it was parsed from, and may be parsed into again.
+// Query is a parsed query. It aliases its message, and may be reused.
 type Query struct {
 	msg    []byte
 	cookie []byte
-	// end is the offset behind the question, 0 where none was read.
+	// end is the offset after the question, or 0 if none was read.
 	end uint16
 	// size is the sender's UDP limit.
 	size    uint16
@@ -18,7 +18,7 @@ type Query struct {
 	edns, do, compact, nsid, signed bool
 	nameLen                         uint8
 	place                           place
-	// name is the question's in lower case. The slack lets whole words be written.
+	// name is the question's name in lower case, with padding so that whole words can be written.
 	name [maxName + 9]byte
 }
 
@@ -32,7 +32,7 @@ const (
 	Fail
 	// Ask: a well-formed question, to be looked up.
 	Ask
-	// Special: a well-formed message that is more than a question: a transfer, a NOTIFY, or anything with a TSIG record.
+	// Special: a well-formed transfer, NOTIFY or message with a TSIG record.
 	Special
 )
 
@@ -83,8 +83,8 @@ func (q *Query) fail(code Rcode) Verdict {
 	return Fail
 }
 
-// unknown is the verdict on other opcodes. Where the message has the form of a query, its question and the fact that it has
-// an OPT record count (RFC 6891 section 6.1.1).
+// unknown rejects an unsupported opcode. If the message parses as a query, the response repeats its question and has an OPT record if it
+// did (RFC 6891 section 6.1.1).
 func (q *Query) unknown(questions uint16) Verdict {
 	if questions == 1 {
 		if off := q.parseQuestion(q.msg); off != 0 {
@@ -96,7 +96,7 @@ func (q *Query) unknown(questions uint16) Verdict {
 	return q.fail(NotImplemented)
 }
 
-// parseQuestion reads the question and returns the offset behind it, 0 if it is malformed.
+// parseQuestion reads the question and returns the offset after it, 0 if it is malformed.
 func (q *Query) parseQuestion(msg []byte) int {
 	off := headerSize
 	for {
@@ -123,7 +123,7 @@ func (q *Query) parseQuestion(msg []byte) int {
 	return off + questionTail
 }
 
-// lowerInto copies at least size octets of src in lower case, eight at a time. Length octets are no letters.
+// lowerInto copies at least size octets of src in lower case, eight at a time. Label lengths are below 'A', and stay unchanged.
 func lowerInto(dst *[maxName + 9]byte, src []byte, size int) {
 	if whole := (size + 7) &^ 7; whole <= len(src) {
 		for from, to := src[:whole], dst[:]; len(from) >= 8 && len(to) >= 8; from, to = from[8:], to[8:] {
@@ -140,13 +140,13 @@ func lowerInto(dst *[maxName + 9]byte, src []byte, size int) {
 	}
 }
 
-// parseRecords walks the records behind the question, of which OPT (RFC 6891) and TSIG (RFC 8945) mean something.
+// parseRecords walks the records after the question. It interprets only OPT (RFC 6891) and TSIG (RFC 8945).
 func (q *Query) parseRecords(msg []byte, off int) bool {
 	before := int(binary.BigEndian.Uint16(msg[6:])) + int(binary.BigEndian.Uint16(msg[8:]))
 	total := before + int(binary.BigEndian.Uint16(msg[10:]))
 	if total == 1 && before == 0 && len(msg) == off+optSize && msg[off] == 0 && Type(binary.BigEndian.Uint16(msg[off+1:])) == typeOPT &&
 		msg[off+9] == 0 && msg[off+10] == 0 {
-		q.parseOPT(msg[off+1:]) // So are most queries.
+		q.parseOPT(msg[off+1:]) // Fast path for most queries.
 		return true
 	}
 	for i := range total {
@@ -243,7 +243,7 @@ func (q *Query) DO() bool { return q.do }
 // Compact reports whether the sender understands compact denial (RFC 9824 section 5.1).
 func (q *Query) Compact() bool { return q.compact }
 
-// Size returns how many octets the sender takes over UDP: at least 512.
+// Size returns the sender's UDP size limit in octets, at least 512.
 func (q *Query) Size() int { return max(int(q.size), MinUDP) }
 
 // Cookie returns the value of the cookie option (RFC 7873): 8 octets of the client, then 0 or 8 to 32 of the server. It is

@@ -9,13 +9,12 @@ import (
 	"strings"
 )
 
-// Record is one datum of a name.
+// Record is a resource record of class IN.
 type Record struct {
-	// Name is absolute, in any case; a final dot is optional. Escapes are not known.
+	// Name is absolute, in any case; a final dot is optional. Escapes are not supported.
 	Name string
 	Type Type
-	// TTL in seconds, at most 2^31-1 (RFC 2181 section 8). Zero means the zone's. The records of one name and type share
-	// the smallest that is given, and their signatures with them.
+	// TTL in seconds, at most 2^31-1 (RFC 2181 section 8). Zero means the zone's. An RRset and its signatures get its smallest TTL.
 	TTL uint32
 	// Data is the rdata in wire form; names in it are uncompressed and in lower case.
 	Data []byte
@@ -71,7 +70,7 @@ func SSHFingerprint(name string, algorithm uint8, sha256 [32]byte) Record {
 	return Record{Name: name, Type: TypeSSHFP, Data: append([]byte{algorithm, 2}, sha256[:]...)}
 }
 
-// CAA makes a CAA record (RFC 8659); the tag has 1 to 255 octets, of which a longer one keeps the first.
+// CAA makes a CAA record (RFC 8659). The tag must not be empty, and is truncated to 255 octets.
 func CAA(name string, flags uint8, tag, value string) Record {
 	tag = tag[:min(len(tag), math.MaxUint8)]
 	return Record{Name: name, Type: TypeCAA, Data: append(append([]byte{flags, byte(len(tag))}, tag...), value...)}
@@ -96,7 +95,7 @@ func (r Record) check() error {
 	case TypeSOA, TypeDNAME:
 		return fmt.Errorf("type %d is not for records", r.Type)
 	default:
-		// RFC 6895 section 3.1: the types for questions and for messages alone.
+		// Query types and meta-types (RFC 6895 section 3.1).
 		if r.Type == 0 || r.Type == typeOPT || r.Type >= 128 && r.Type <= 255 {
 			return fmt.Errorf("type %d is not for records", r.Type)
 		}
@@ -126,7 +125,7 @@ func isName(data []byte) bool {
 	return true
 }
 
-// isText reports whether data is one or more strings, each behind its length.
+// isText reports whether data is one or more length-prefixed strings.
 func isText(data []byte) bool {
 	i := 0
 	for i < len(data) {
@@ -135,7 +134,7 @@ func isText(data []byte) bool {
 	return i == len(data) && i > 0
 }
 
-// isWildcard reports whether a name has a label that RFC 4592 gives a meaning, which this package does not know.
+// isWildcard reports whether a name has a wildcard label (RFC 4592).
 func isWildcard(name string) bool {
 	return name == "*" || strings.HasPrefix(name, "*.") || strings.Contains(name, ".*.")
 }

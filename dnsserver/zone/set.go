@@ -10,7 +10,7 @@ import (
 type Set struct {
 	zones   []*Zone
 	origins table
-	// sizes has a bit for each number of octets that an origin has: few names have one behind more than one of their labels.
+	// sizes has a bit for the length of each origin, so that most suffixes of a name need no hash lookup.
 	sizes [maxName/64 + 1]uint64
 }
 
@@ -55,8 +55,7 @@ func (s *Set) Covers(msg []byte) bool {
 	return Parse(msg, &q) == Ask && s.Zone(&q) != nil
 }
 
-// zoneOf returns the zone with the longest origin that a name in lower case lies in, or nil, and how many octets of the name
-// stand before the origin.
+// zoneOf returns the most specific zone for a lower-case name, or nil, and the length of the name relative to it.
 func (s *Set) zoneOf(name []byte) (*Zone, int) {
 	if s == nil {
 		return nil, 0

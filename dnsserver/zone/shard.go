@@ -12,7 +12,7 @@ import (
 // touches the head and the entry, and a change copies a dozen names. The empty shard has no names.
 type shard string
 
-// meanMost and meanLeast bound the names of a mean shard; beyond, their number doubles or halves.
+// meanMost and meanLeast bound the mean number of names per shard. Beyond them, the directory is resized.
 const (
 	meanMost  = 16
 	meanLeast = 4
@@ -34,12 +34,11 @@ func (s shard) offset(i, n int) int {
 	return int(s[at])<<24 | int(s[at+1])<<16 | int(s[at+2])<<8 | int(s[at+3])
 }
 
-// find returns what a name has.
 func (s shard) find(hash uint64, rel []byte) (node, bool) {
 	return s.findFrom(s.tagged(hash, 0), hash, rel)
 }
 
-// findFrom is find where the first entry to look at is known.
+// findFrom is like find, starting at candidate entry i.
 func (s shard) findFrom(i int, hash uint64, rel []byte) (node, bool) {
 	for n := s.len(); i >= 0; i = s.tagged(hash, i+1) {
 		off := s.offset(i, n)
@@ -51,7 +50,7 @@ func (s shard) findFrom(i int, hash uint64, rel []byte) (node, bool) {
 	return "", false
 }
 
-// tagged returns the number of the first entry from i on whose name may have a hash, or -1.
+// tagged returns the first entry from i on whose tag matches a hash, or -1.
 func (s shard) tagged(hash uint64, i int) int {
 	if n := s.len(); i < n {
 		if at := strings.IndexByte(string(s[2+i:2+n]), byte(hash)); at >= 0 {
@@ -61,7 +60,7 @@ func (s shard) tagged(hash uint64, i int) int {
 	return -1
 }
 
-// all yields the names with what they have.
+// all yields the relative names and their nodes.
 func (s shard) all() iter.Seq2[string, node] {
 	return func(yield func(string, node) bool) {
 		n := s.len()
@@ -75,7 +74,7 @@ func (s shard) all() iter.Seq2[string, node] {
 	}
 }
 
-// shardWriter makes shards. Its buffers are used again.
+// shardWriter encodes shards, reusing its buffers.
 type shardWriter struct {
 	tags, offsets, entries []byte
 	starts                 []int
@@ -85,7 +84,7 @@ func (w *shardWriter) reset() {
 	w.tags, w.offsets, w.entries, w.starts = w.tags[:0], w.offsets[:0], w.entries[:0], w.starts[:0]
 }
 
-// begin begins the entry of a name with so many octets; the name and its node are then appended to entries.
+// begin starts the entry for a name of size octets. The caller appends the name and its node to entries.
 func (w *shardWriter) begin(hash uint64, size int) {
 	w.tags = append(w.tags, byte(hash))
 	w.starts = append(w.starts, len(w.entries))
@@ -126,7 +125,7 @@ type page [pageSize]shard
 type directory struct {
 	seed  maphash.Seed
 	pages []*page
-	// bits says how many shards there are; count is the number of names.
+	// There are 1<<bits shards and count names.
 	bits, count int
 }
 
@@ -147,10 +146,9 @@ func (d *directory) hash(rel string) uint64 { return maphash.String(d.seed, rel)
 // index returns the number of the shard that a hash belongs to.
 func (d *directory) index(hash uint64) int { return int(hash >> 1 >> (63 - d.bits)) }
 
-// at returns where the shard of a number is.
 func (d *directory) at(i int) *shard { return &d.pages[i/pageSize][i%pageSize] }
 
-// fits reports whether there are as many shards as so many names want.
+// fits reports whether the number of shards suits count names.
 func (d *directory) fits(count int) bool {
 	return count <= meanMost<<d.bits && (d.bits == 0 || count >= meanLeast<<d.bits)
 }
@@ -168,13 +166,12 @@ func (d *directory) all() iter.Seq2[string, node] {
 	}
 }
 
-// find returns what a name has.
 func (d *directory) find(rel []byte) (node, bool) {
 	hash := maphash.Bytes(d.seed, rel)
 	return d.at(d.index(hash)).find(hash, rel)
 }
 
-// An edit is what a name has from now on; the empty node takes it away.
+// An edit replaces a name's node. An empty node removes the name.
 type edit struct {
 	hash uint64
 	rel  string
@@ -190,7 +187,7 @@ func (e edits) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
 
 // with returns the directory after sorted edits. It shares what they do not touch.
 func (d *directory) with(changed edits, count int) directory {
-	if count > meanMost<<d.bits { // Before, not after: else many names that come at once would crowd into few shards.
+	if count > meanMost<<d.bits { // Grow first, so that many new names do not crowd into few shards.
 		grown := (&directory{seed: d.seed, pages: d.pages, bits: d.bits, count: count}).resized()
 		d = &grown
 	}
@@ -239,7 +236,7 @@ func (w *shardWriter) edit(d *directory, s shard, edits []edit) shard {
 	return w.shard()
 }
 
-// resized returns the directory with as many shards as its names want.
+// resized returns a copy with the right number of shards for its names.
 func (d *directory) resized() directory {
 	next := newDirectory(d.seed, d.count)
 	var w shardWriter

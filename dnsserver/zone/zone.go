@@ -5,7 +5,7 @@ import (
 	"net/netip"
 )
 
-// Signing says who signs a zone (RFC 4034, RFC 4035).
+// Signing is the way a zone is signed (RFC 4034, RFC 4035).
 type Signing uint8
 
 const (
@@ -25,15 +25,15 @@ type Config struct {
 	Serial uint32
 	// TTL of all records in seconds, at most 2^31-1 (RFC 2181 section 8).
 	TTL uint32
-	// NegativeTTL is how long resolvers may remember that something does not exist, in seconds. Zero means the smaller of
-	// TTL and 10: names appear whenever machines do.
+	// NegativeTTL is how long resolvers may cache a negative answer, in seconds. Zero means the smaller of TTL and 10, because names appear
+	// whenever machines do.
 	NegativeTTL uint32
 	// NS are the zone's name servers; the first is the SOA's primary. At least one, unless Partial.
 	NS []NameServer
 	// Records of the zone, in any order, without the apex' SOA and NS. Equal ones count once.
 	Records []Record
-	// Partial says that the zone holds only some of its names, and only addresses and pointers of these: a question about
-	// anything else is Foreign instead of NXDOMAIN. The apex belongs to the others.
+	// Partial marks a zone that holds only the address and PTR records of some of its names. Other questions, including those for the SOA
+	// and NS, are Foreign instead of negative.
 	Partial bool
 	// Mode selects how the zone is signed. The zero value is Unsigned.
 	Mode Signing
@@ -54,7 +54,7 @@ const (
 
 // Zone is an immutable zone.
 type Zone struct {
-	// origin, ttl, mode, partial and ns, the origin's NS records, are those of all versions.
+	// These fields are the same in all versions. ns holds the origin's NS records.
 	origin  []byte
 	ttl     uint32
 	mode    Signing
@@ -62,7 +62,7 @@ type Zone struct {
 	ns      []Record
 
 	serial uint32
-	// soa is the SOA's data, apex what the origin has, names what all others have. order is for presigned zones.
+	// soa is the SOA's data, apex the origin's node, and names all other nodes. Only presigned zones have an order.
 	soa   []byte
 	apex  node
 	names directory
@@ -77,7 +77,7 @@ func (z *Zone) Origin() string { return textOf(z.origin) }
 // Serial returns the SOA's serial.
 func (z *Zone) Serial() uint32 { return z.serial }
 
-// Mode says who signs the zone.
+// Mode returns how the zone is signed.
 func (z *Zone) Mode() Signing { return z.mode }
 
 // Len returns the number of names that exist, empty non-terminals included.
@@ -88,7 +88,7 @@ func (z *Zone) Len() int {
 	return z.names.count + 1
 }
 
-// node returns what a name has; rel is what stands before the origin, in lower case.
+// node looks up a relative name: the lower-case wire form of the labels before the origin.
 func (z *Zone) node(rel []byte) (node, bool) {
 	if len(rel) == 0 {
 		return z.apex, !z.partial || !z.apex.empty()
