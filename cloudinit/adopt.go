@@ -11,12 +11,12 @@ import (
 //go:embed adopt.sh
 var adoptScript string
 
-// endOfFile ends each file within the script of Adopt. No file has such a line: values are of narrow alphabets.
+// endOfFile delimits the here-documents in Adopt's script. Validation ensures that no value contains such a line.
 const endOfFile = "PROVISIONR_END_OF_FILE"
 
-// Adopt returns a shell script that has an existing machine join: it writes the files that the stub of [Render] has
-// cloud-init write, and starts the same unit. It is for root, under systemd, harmless when repeated, and refuses a machine
-// that was adopted as another. It holds the join token. Errors are errs.Invalid; they never hold a token.
+// Adopt returns a shell script that joins an existing machine, with the same files and unit as [Render]. The script needs root and systemd,
+// is idempotent, refuses a machine that was adopted under another ID, and contains the join token. Errors are of kind Invalid and never
+// contain a token.
 func Adopt(s Seed) ([]byte, error) {
 	if err := s.validate(); err != nil {
 		return nil, err
@@ -37,10 +37,10 @@ func Adopt(s Seed) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// file is one that a machine has before its agent runs.
+// file is written to a machine before its agent runs.
 type file struct{ path, mode, content string }
 
-// files are all of them; each content ends with a newline.
+// files returns all such files. Each ends with a newline.
 func (s Seed) files() ([]file, error) {
 	bootstrap, err := json.Marshal(Bootstrap{
 		ClusterID: s.ClusterID, MachineID: s.MachineID, Attempt: s.Attempt, Token: s.JoinToken, CAPins: s.CAPins,

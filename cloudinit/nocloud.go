@@ -36,8 +36,7 @@ type Network struct {
 	Search []string
 }
 
-// NetworkConfig returns a version 2 network-config without DHCP and router advertisements, for either of which the boot
-// would wait in vain.
+// NetworkConfig returns a version 2 network-config. It disables DHCP and router advertisements, which the boot would wait for.
 func NetworkConfig(n Network) ([]byte, error) {
 	device := n.Interface
 	if device == "" {

@@ -13,7 +13,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// piece is how much of a program one message carries.
+// piece is the number of bytes in one message of Fetch.
 const piece = 32 << 10
 
 // Confirm implements agentv1.AgentServiceServer.

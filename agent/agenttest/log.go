@@ -38,7 +38,7 @@ func (l *Log) Wait(ctx context.Context, t testing.TB, words ...string) string {
 	for {
 		l.mu.Lock()
 		for _, line := range l.lines {
-			if holds(line, words) {
+			if containsAll(line, words) {
 				l.mu.Unlock()
 				return line
 			}
@@ -62,7 +62,7 @@ func (l *Log) String() string {
 	return strings.Join(l.lines, "")
 }
 
-func holds(line string, words []string) bool {
+func containsAll(line string, words []string) bool {
 	for _, w := range words {
 		if !strings.Contains(line, w) {
 			return false

@@ -29,14 +29,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// What a Server and Bootstrap agree on.
+// The identity that a Server expects and [Server.Bootstrap] writes.
 const (
 	Cluster   = "test-cluster"
 	MachineID = "m-aaaabbbbccccdddd"
 	Token     = "the-one-time-token"
 )
 
-// Grace is how long after its end a certificate may still be renewed.
+// Grace is how long after its expiry a certificate may still be renewed.
 const Grace = 30 * 24 * time.Hour
 
 // Server is a server of one cluster. Change its fields under Lock.
@@ -51,14 +51,14 @@ type Server struct {
 	Now func() time.Time
 	// Trust is what Join, Renew and Welcome carry.
 	Trust *agentv1.Trust
-	// Refuse, where not nil, is what every Join answers.
+	// Refuse, if set, is the error of every Join.
 	Refuse error
 	// Joins and Renewals count the calls that were answered with a certificate; keys are their fingerprints.
 	Joins, Renewals int
 	Keys            []string
-	// Reach answers each port of Confirm. Nil has all reached, as by a server.
+	// Reach answers each port of Confirm. Nil reports every port as reachable from a server.
 	Reach func(port uint32) *agentv1.Reach
-	// Values are those of secrets, by name; what is missing is denied.
+	// Values holds secrets by name. Requests for others are denied.
 	Values map[string][]byte
 	// Programs that Fetch streams, by SHA-256.
 	Programs map[[sha256.Size]byte][]byte
@@ -72,7 +72,7 @@ type Server struct {
 	server *grpc.Server
 }
 
-// Session is a stream as the server sees it. It lasts until End is called or the agent goes.
+// Session is the server's side of a stream. It lasts until End is called or the agent disconnects.
 type Session struct {
 	Hello *agentv1.Hello
 	grpc.BidiStreamingServer[agentv1.AgentMessage, agentv1.ServerMessage]
@@ -146,7 +146,7 @@ func (s *Server) SetClock(t testing.TB, offset time.Duration) {
 	s.Now, s.cert = now, s.serverCert(t, key, now())
 }
 
-// Listen starts the server at an address, where it was stopped before.
+// Listen starts a stopped server at an address.
 func (s *Server) Listen(t testing.TB, addr string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", addr)

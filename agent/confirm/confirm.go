@@ -21,13 +21,13 @@ import (
 const (
 	// Port is the agent's own port, used to test that the machine is reachable at all.
 	Port = port.Greeting
-	// Watchdog is the unit, without ending, that undoes a change; it does so after watchdogAfter. Making the change and having
-	// it confirmed take at most applyTimeout and confirmTimeout, which is less.
+	// Watchdog is the systemd unit, without suffix, that undoes a change after watchdogAfter. That is longer than applyTimeout and
+	// confirmTimeout together.
 	Watchdog       = "provisionr-undo"
 	watchdogAfter  = 90 * time.Second
 	applyTimeout   = 40 * time.Second
 	confirmTimeout = 30 * time.Second
-	// attemptTimeout bounds one question, pause is between two.
+	// attemptTimeout bounds one probe, and pause separates two.
 	attemptTimeout = 12 * time.Second
 	pause          = time.Second
 	// undoTimeout bounds an undo by the agent itself; the watchdog has its own.
@@ -35,16 +35,16 @@ const (
 	ssh         = port.SSH
 )
 
-// Dialer asks a server, on a connection made for it, which ports of this machine are reached from outside.
+// Dialer asks a server, over a new connection, which ports of this machine are reachable.
 type Dialer interface {
 	Confirm(ctx context.Context, ports []uint32) ([]*agentv1.Reach, error)
 }
 
-// Timers run a command later, whatever becomes of this process.
+// Timers run a command later, even if this process has died.
 type Timers interface {
 	// Arm runs the command after a time. A timer of the same name is replaced.
 	Arm(ctx context.Context, name string, after time.Duration, command []string) error
-	// Disarm forgets it. One that is not there is no error.
+	// Disarm cancels a timer. A missing timer is not an error.
 	Disarm(ctx context.Context, name string) error
 }
 
@@ -59,20 +59,20 @@ type Config struct {
 	Host   *host.Host
 	Dialer Dialer
 	Timers Timers
-	// Linked reports whether a session with a server is there.
+	// Linked reports whether the agent has a session with a server.
 	Linked func() bool
-	// Listening waits until the agent's own port is served. Nil means it is.
+	// Listening waits until the agent's own port is open. Default: no wait.
 	Listening func(context.Context)
-	// MachineID greets on the agent's own port.
+	// MachineID is the greeting expected on the agent's own port.
 	MachineID string
-	// Within is how long a change may take to be confirmed. Default: 30 s, which is the most.
+	// Within bounds the wait for confirmation. Default and maximum: 30 s.
 	Within time.Duration
-	// Undo is the command that calls the function of this name.
+	// Undo is the command line that runs [Undo].
 	Undo   []string
 	Logger *slog.Logger
 }
 
-// Confirmer applies guarded resources. One change is under way at a time, which the runner sees to.
+// Confirmer applies guarded resources. The caller must apply only one at a time.
 type Confirmer struct {
 	Config
 	records records
@@ -95,7 +95,7 @@ func New(c Config) (*Confirmer, error) {
 // Apply implements converge.Confirmer.
 func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 	guard := r.Guard()
-	left := c.finish(ctx)
+	left := c.undoPending(ctx)
 	v, err := c.records.verdicts()
 	if err != nil {
 		return err
@@ -104,19 +104,19 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		return r.Apply(ctx)
 	}
 	if left != nil {
-		// A record of how to get back must not be replaced by one of how to get to a machine that is half changed.
+		// A new undo record would replace the pending one, and would restore a half-changed machine.
 		return left
 	}
-	if no, ok := v.Rejected[r.Name()]; ok && no.Fingerprint == guard.Fingerprint && time.Now().Before(no.Until) && time.Until(no.Until) <= rejectedFor {
-		return errs.New(errs.Conflict, "rolled back: %s", no.Why).WithHint("change the pool, or wait until %s", no.Until.UTC().Format(time.DateTime))
+	if rejection, ok := v.Rejected[r.Name()]; ok && rejection.Fingerprint == guard.Fingerprint && time.Now().Before(rejection.Until) && time.Until(rejection.Until) <= rejectedFor {
+		return errs.New(errs.Conflict, "rolled back: %s", rejection.Why).WithHint("change the pool, or wait until %s", rejection.Until.UTC().Format(time.DateTime))
 	}
 	if !c.Linked() {
-		return waits()
+		return notConnected()
 	}
 	c.Listening(ctx)
 	before, err := c.probePorts(ctx, guard.Inbound)
 	if err != nil {
-		return fmt.Errorf("%w: %w", waits(), err)
+		return fmt.Errorf("%w: %w", notConnected(), err)
 	}
 	p, err := c.arm(ctx, r, guard)
 	if err != nil {
@@ -129,17 +129,17 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 	}
 	cancel()
 	if err != nil {
-		// What failed half way may cut the machine off as well. Trying again is the runner's.
+		// A partial change can also lock the machine out. The runner decides whether to retry.
 		return errors.Join(err, c.abort(ctx, p, nil))
 	}
-	if missing := c.confirmed(ctx, c.required(r, before), guard.Inbound); missing != "" {
-		no := &Rejected{Fingerprint: p.Fingerprint, Why: missing, Until: time.Now().Add(rejectedFor)}
+	if missing := c.awaitReachable(ctx, c.required(r, before), guard.Inbound); missing != "" {
+		rejection := &Rejected{Fingerprint: p.Fingerprint, Why: missing, Until: time.Now().Add(rejectedFor)}
 		if ctx.Err() != nil {
 			missing = interrupted
-			no.Why, no.Until = missing, time.Now().Add(interruptedFor)
+			rejection.Why, rejection.Until = missing, time.Now().Add(interruptedFor)
 		}
 		c.Logger.Error("change rolled back", "resource", p.Resource, "reason", missing)
-		return errors.Join(errs.New(errs.Conflict, "rolled back: %s", missing), c.abort(ctx, p, no))
+		return errors.Join(errs.New(errs.Conflict, "rolled back: %s", missing), c.abort(ctx, p, rejection))
 	}
 	if err := c.markConfirmed(ctx, p); err != nil {
 		return errors.Join(err, c.abort(ctx, p, nil))
@@ -147,8 +147,8 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 	return nil
 }
 
-// finish undoes what is still pending, as where the undo failed before.
-func (c *Confirmer) finish(ctx context.Context) error {
+// undoPending undoes a change that is still pending, for example because an earlier undo failed.
+func (c *Confirmer) undoPending(ctx context.Context) error {
 	p, err := undo(ctx, c.Host, "the change could not be undone at once", rejectedFor)
 	if p != nil && err == nil {
 		c.Logger.Warn("undid a change that was not confirmed", "resource", p.Resource)
@@ -157,11 +157,11 @@ func (c *Confirmer) finish(ctx context.Context) error {
 	return err
 }
 
-func waits() error {
+func notConnected() error {
 	return errs.New(errs.Unavailable, "waits for a server: an unconfirmed change is only made while connected")
 }
 
-// arm writes down how to undo the change, and has the service manager do so later.
+// arm saves the undo record and starts the watchdog.
 func (c *Confirmer) arm(ctx context.Context, r converge.Guarded, guard converge.Guard) (*Pending, error) {
 	undo, err := r.Undo(ctx)
 	if err != nil {
@@ -182,7 +182,7 @@ func (c *Confirmer) arm(ctx context.Context, r converge.Guarded, guard converge.
 	return p, nil
 }
 
-// markConfirmed notes that the change is confirmed. The watchdog may have been quicker.
+// markConfirmed records the confirmation. It fails if the watchdog has already undone the change.
 func (c *Confirmer) markConfirmed(ctx context.Context, p *Pending) error {
 	release, err := c.records.lock()
 	if err != nil {
@@ -199,8 +199,8 @@ func (c *Confirmer) markConfirmed(ctx context.Context, p *Pending) error {
 	return c.disarm(ctx)
 }
 
-// abort undoes the change, also where the agent is being ended meanwhile. A nil verdict lets it be tried again.
-func (c *Confirmer) abort(ctx context.Context, p *Pending, no *Rejected) error {
+// abort undoes the change, even while the agent is stopping. A nil verdict allows an immediate retry.
+func (c *Confirmer) abort(ctx context.Context, p *Pending, rejection *Rejected) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	release, err := c.records.lock()
@@ -212,22 +212,22 @@ func (c *Confirmer) abort(ctx context.Context, p *Pending, no *Rejected) error {
 	if err != nil {
 		return err
 	}
-	// Where the watchdog was quicker it may have been so while the change was being made: what came after is undone here.
-	if err := back(ctx, c.Host, p.Undo); err != nil {
+	// Revert even if the watchdog already has: it may have fired while the change was still being applied.
+	if err := revert(ctx, c.Host, p.Undo); err != nil {
 		return fmt.Errorf("cannot undo, the watchdog will try: %w", err)
 	}
 	if now == nil {
 		return nil
 	}
-	if no == nil {
+	if rejection == nil {
 		err = c.Host.Remove(undoPath)
 	} else {
-		err = c.records.recordVerdict(p, no)
+		err = c.records.recordVerdict(p, rejection)
 	}
 	return errors.Join(err, c.disarm(ctx))
 }
 
-// disarm stops the watchdog, which does nothing where it finds no change to undo.
+// disarm stops the watchdog. A failure is harmless, because no change is pending.
 func (c *Confirmer) disarm(ctx context.Context) error {
 	if err := c.Timers.Disarm(ctx, Watchdog); err != nil {
 		c.Logger.Warn("cannot stop the watchdog, which will find nothing to do", "error", err)
@@ -235,7 +235,7 @@ func (c *Confirmer) disarm(ctx context.Context) error {
 	return nil
 }
 
-// probePorts returns who reaches which port now.
+// probePorts returns the observers that currently reach each port.
 func (c *Confirmer) probePorts(ctx context.Context, inbound []uint16) (map[uint16][]*agentv1.Reach, error) {
 	ports := []uint32{Port}
 	for _, p := range inbound {
@@ -284,8 +284,8 @@ func (c *Confirmer) required(r converge.Guarded, before map[uint16][]*agentv1.Re
 	return required
 }
 
-// confirmed waits until everything required is reached, on a fresh connection each time, and returns "", or what is missing.
-func (c *Confirmer) confirmed(ctx context.Context, required map[uint16]*agentv1.Reach, inbound []uint16) (missing string) {
+// awaitReachable probes over new connections until all required ports are reachable. It returns "", or on timeout the reason.
+func (c *Confirmer) awaitReachable(ctx context.Context, required map[uint16]*agentv1.Reach, inbound []uint16) (missing string) {
 	ctx, cancel := context.WithTimeout(ctx, c.Within)
 	defer cancel()
 	for {
@@ -320,7 +320,7 @@ type Status struct {
 	Rejected  map[string]Rejected `json:"rejected,omitempty"`
 }
 
-// ReadStatus returns what the records of a host say.
+// ReadStatus reads the status from a host's records.
 func ReadStatus(h *host.Host) (s Status) {
 	r := records{h}
 	if p, err := r.pending(); err == nil && p != nil {

@@ -120,8 +120,8 @@ func TestInterruptedIsTriedAgainSoon(t *testing.T) {
 		}
 		v, err := w.confirmer().records.verdicts()
 		must(t, err)
-		if no := v.Rejected["rules/all"]; time.Until(no.Until) > interruptedFor || !strings.Contains(no.Why, "ended") {
-			t.Errorf("%+v", no)
+		if rejection := v.Rejected["rules/all"]; time.Until(rejection.Until) > interruptedFor || !strings.Contains(rejection.Why, "ended") {
+			t.Errorf("%+v", rejection)
 		}
 	})
 }

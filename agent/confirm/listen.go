@@ -82,7 +82,7 @@ func serve(ctx context.Context, l net.Listener, machineID string) error {
 	}
 }
 
-// greet writes the id. A caller that does not take it loses only its own answer.
+// greet writes the ID. Errors affect only that caller and are ignored.
 func greet(conn net.Conn, machineID string) {
 	defer func() { _ = conn.Close() }()
 	if conn.SetDeadline(time.Now().Add(greetTimeout)) == nil {

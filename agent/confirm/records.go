@@ -27,11 +27,11 @@ type Pending struct {
 	Fingerprint string        `json:"fingerprint"`
 	Began       time.Time     `json:"began"`
 	Undo        converge.Undo `json:"undo"`
-	// Undos is how often the undo failed.
+	// Undos counts the failed attempts to undo it.
 	Undos int `json:"undos,omitempty"`
 }
 
-// verdicts are what is known of fingerprints, by resource.
+// verdicts holds the last confirmed and rejected fingerprint of each resource.
 type verdicts struct {
 	Confirmed map[string]string   `json:"confirmed,omitempty"`
 	Rejected  map[string]Rejected `json:"rejected,omitempty"`
@@ -48,10 +48,10 @@ type Rejected struct {
 // records are the files of a host. The caller holds the lock while it changes them.
 type records struct{ host *host.Host }
 
-// lock keeps the agent and the watchdog's process apart.
+// lock provides mutual exclusion between the agent and the watchdog.
 func (r records) lock() (release func(), err error) { return r.host.Lock(lockPath) }
 
-// pending returns the change that waits, or nil.
+// pending returns the unconfirmed change, or nil.
 func (r records) pending() (*Pending, error) {
 	p := &Pending{}
 	found, err := r.read(undoPath, p)
@@ -95,7 +95,7 @@ func (r records) write(name string, what any) error {
 	return r.host.WriteFile(name, data, host.Attributes{Mode: 0o600})
 }
 
-// recordVerdict notes a verdict about the pending change and ends it: what it was confirmed for is written first.
+// recordVerdict saves the verdict on the pending change, and only then removes its undo record.
 func (r records) recordVerdict(p *Pending, rejected *Rejected) error {
 	v, err := r.verdicts()
 	if err != nil {

@@ -14,18 +14,16 @@ import (
 const (
 	// commandTimeout bounds one command of an undo.
 	commandTimeout = 30 * time.Second
-	// rejectedFor is how long a change that was undone is not tried again, interruptedFor the same where nobody said that it
-	// was bad: the agent or the machine went down meanwhile.
+	// rejectedFor is the delay before an undone change is retried. interruptedFor applies instead if the change was undone only because the
+	// agent or the machine stopped.
 	rejectedFor    = time.Hour
 	interruptedFor = 5 * time.Minute
-	// interrupted is why then.
-	interrupted = "the agent ended before the change was confirmed"
-	// maxUndos is how often an undo that fails is tried. Beyond, it keeps nothing else from being made right.
+	interrupted    = "the agent ended before the change was confirmed"
+	// maxUndos bounds the attempts at an undo. It is then abandoned, so that it no longer blocks other changes.
 	maxUndos = 10
 )
 
-// Undo undoes a change that is not confirmed, and returns it; nil if there is none. It is what the watchdog calls, in a
-// process of its own.
+// Undo reverts and returns the unconfirmed change, or returns nil if there is none. The watchdog calls it in a separate process.
 func Undo(ctx context.Context, h *host.Host, why string) (*Pending, error) {
 	return undo(ctx, h, why, rejectedFor)
 }
@@ -47,10 +45,10 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 		return nil, err
 	}
 	if v, err := r.verdicts(); err == nil && p.Fingerprint != "" && v.Confirmed[p.Resource] == p.Fingerprint {
-		// Confirmed, and cut short before its record was removed.
+		// The change was confirmed, but the agent stopped before it removed the undo record.
 		return nil, h.Remove(undoPath)
 	}
-	if err := back(ctx, h, p.Undo); err != nil {
+	if err := revert(ctx, h, p.Undo); err != nil {
 		err = fmt.Errorf("cannot undo the change of %s: %w", p.Resource, err)
 		if p.Undos++; p.Undos < maxUndos {
 			return p, errors.Join(err, r.write(undoPath, p))
@@ -60,8 +58,8 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 	return p, r.recordVerdict(p, &Rejected{Fingerprint: p.Fingerprint, Why: why, Until: time.Now().Add(pause)})
 }
 
-// back restores files, then runs commands, each whatever became of the one before.
-func back(ctx context.Context, h *host.Host, u converge.Undo) error {
+// revert restores files and then runs commands, continuing past failures.
+func revert(ctx context.Context, h *host.Host, u converge.Undo) error {
 	var failed []error
 	for _, f := range u.Files {
 		if err := restore(h, f); err != nil {

@@ -38,7 +38,7 @@ func TestRestore(t *testing.T) {
 		Commands: [][]string{{"bad"}, {}, {"good", "x"}},
 	}
 	for range 2 { // undoing twice is undoing once
-		if err := back(t.Context(), &h, undo); err == nil || !strings.Contains(err.Error(), "exit 3: no") {
+		if err := revert(t.Context(), &h, undo); err == nil || !strings.Contains(err.Error(), "exit 3: no") {
 			t.Errorf("error %v", err)
 		}
 		if _, err := os.Lstat(at("d/new")); !errors.Is(err, fs.ErrNotExist) {

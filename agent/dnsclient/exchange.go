@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// MaxUDP is the largest answer over UDP that is taken whole, in octets.
+// MaxUDP is the largest UDP response that is accepted untruncated, in octets.
 const MaxUDP = 4096
 
 const headerSize = 12
@@ -23,9 +23,9 @@ var (
 	errAnswer = errors.New("the answer does not match the question")
 )
 
-// Exchange sends a query with one question to a server, under an id and from a port of its own, and returns the answer, which
-// has that id. Network is "udp" or "tcp", server a host and port. Over UDP, what does not answer the question is passed over,
-// and an answer of more than [MaxUDP] octets comes as [Cut] makes it. When ctx ends, its error is returned.
+// Exchange sends a single-question query to a server (host:port) over "udp" or "tcp", with a random ID and from a new port. The response
+// keeps that ID. Over UDP, unrelated messages are ignored and responses above [MaxUDP] are truncated with [Cut]. If ctx ends, its error is
+// returned.
 func Exchange(ctx context.Context, network, server string, query []byte) ([]byte, error) {
 	key, question := zone.Key(query)
 	if key == "" {
@@ -35,7 +35,7 @@ func Exchange(ctx context.Context, network, server string, query []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	// Closing ends a read or write that waits.
+	// Closing interrupts a blocked read or write.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	defer func() { _ = conn.Close() }()
@@ -91,8 +91,8 @@ func overTCP(conn net.Conn, query []byte, end int) ([]byte, error) {
 	return answer, nil
 }
 
-// Cut makes an answer to a query, one that [Exchange] takes, that says that another answer to it is too large for UDP. It keeps
-// that one's AA and RA: with neither, and no records, it would be a referral to some resolvers.
+// Cut returns an empty response with TC set, to replace an answer that is too large for UDP. The query must be valid for [Exchange]. AA and
+// RA are kept, because some resolvers treat an empty response without either as a referral.
 func Cut(answer, query []byte) []byte {
 	const aa, tc, ra = 0x04, 0x02, 0x80
 	out := zone.Failure(nil, query, zone.Success)
@@ -101,14 +101,13 @@ func Cut(answer, query []byte) []byte {
 	return out
 }
 
-// answers reports whether a message is a response to a query, whose question ends at an offset: its id, its opcode and its
-// question, spelt in any case.
+// answers reports whether a response matches a query's ID, opcode and question, ignoring case. The question ends at offset end.
 func answers(answer, query []byte, end int) bool {
 	return len(answer) >= end && answer[0] == query[0] && answer[1] == query[1] && answer[2]&0x80 != 0 && answer[2]&0x78 == 0 &&
 		answer[4] == 0 && answer[5] == 1 && equalFold(answer[headerSize:end], query[headerSize:end])
 }
 
-// equalFold compares octets, ASCII letters in either case alike (RFC 4343).
+// equalFold compares octets, ignoring ASCII case only (RFC 4343).
 func equalFold(a, b []byte) bool {
 	for i := range a {
 		if lower(a[i]) != lower(b[i]) {

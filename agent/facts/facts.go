@@ -21,10 +21,10 @@ import (
 // maxReason bounds the text that is reported from a file.
 const maxReason = 1 << 10
 
-// maxKey bounds a public key: one of RSA with 16384 bits has 2.8 KiB.
+// maxKey bounds a public key. A 16384-bit RSA key takes 2.8 KiB.
 const maxKey = 4 << 10
 
-// Collect returns the facts of a machine. What cannot be found out is left empty.
+// Collect returns the facts of a machine. Unavailable facts are left empty.
 func Collect(h *host.Host) *agentv1.Facts {
 	f := &agentv1.Facts{Architecture: runtime.GOARCH, Cpus: uint32(runtime.NumCPU()), OsRelease: prettyName(h)}
 	var name unix.Utsname

@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// maxChecks bounds how many questions are asked at once: it is twice what a pool may have.
+	// maxChecks bounds the checks of one request, at twice the limit of a pool.
 	maxChecks = 64
 	// maxFound bounds the reported part of an answer, in bytes.
 	maxFound = 255
 	// timeout is the default for one attempt. It also bounds the command that decides which machine goes last.
 	timeout = 10 * time.Second
-	// pause lies between attempts.
+	// pause is the delay between attempts.
 	pause = time.Second
 )
 
-// Examiner asks a machine. It is safe for several goroutines.
+// Examiner runs checks on a machine. It is safe for concurrent use.
 type Examiner struct {
 	host *host.Host
-	// Exchanged by tests.
+	// Tests replace these.
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	lookup func(ctx context.Context, name string) ([]netip.Addr, error)
 }
@@ -44,8 +44,8 @@ func New(h *host.Host) *Examiner {
 	}}
 }
 
-// Examine answers all questions of e, in their order, once the slowest has its answer. Address is the machine's own; where it is
-// empty, ports are looked for on the loopback.
+// Examine runs all checks concurrently and returns their outcomes in order. TCP checks connect to address, the machine's own, or to
+// loopback if it is empty.
 func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Examine) (*agentv1.Examination, error) {
 	if len(e.GetChecks()) > maxChecks {
 		return nil, errs.New(errs.Exhausted, "cannot run %d checks at once: at most %d", len(e.GetChecks()), maxChecks)
@@ -60,7 +60,7 @@ func (x *Examiner) Examine(ctx context.Context, address string, e *agentv1.Exami
 	}
 	all.Wait()
 	if err := ctx.Err(); err != nil {
-		return nil, err // what was cut short says nothing
+		return nil, err // Interrupted checks have no valid outcome.
 	}
 	return examined, nil
 }
@@ -82,7 +82,6 @@ func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv
 	}
 }
 
-// runOnce makes one attempt.
 func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string, exit int) {
 	within := timeout
 	if d := c.GetTimeout().AsDuration(); d > 0 {
@@ -109,7 +108,7 @@ func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check
 	return holds, found, 0
 }
 
-// command runs a program. It holds if that ends with 0 and has said what is expected.
+// command runs a program. The check passes if it exits with 0 and its output contains expect.
 func (x *Examiner) command(ctx context.Context, command []string, within time.Duration, expect string) (holds bool, found string, exit int) {
 	r, err := x.host.Commands.Run(ctx, host.Command{Path: command[0], Args: command[1:], Timeout: within})
 	switch {
@@ -118,15 +117,15 @@ func (x *Examiner) command(ctx context.Context, command []string, within time.Du
 	case err != nil:
 		return false, err.Error(), 0
 	}
-	said := text.LastLine(string(r.Stdout))
+	output := text.LastLine(string(r.Stdout))
 	if r.Exit != 0 {
 		if complaint := text.LastLine(string(r.Stderr)); complaint != "" {
-			said = complaint
+			output = complaint
 		}
-		return false, strings.TrimSuffix(fmt.Sprintf("exit %d: %s", r.Exit, said), ": "), r.Exit
+		return false, strings.TrimSuffix(fmt.Sprintf("exit %d: %s", r.Exit, output), ": "), r.Exit
 	}
-	if said == "" {
-		said = "exit 0"
+	if output == "" {
+		output = "exit 0"
 	}
-	return strings.Contains(string(r.Stdout), expect), said, 0
+	return strings.Contains(string(r.Stdout), expect), output, 0
 }

@@ -23,7 +23,7 @@ import (
 // maxBody bounds how much of an answer is searched for the expected text, in bytes.
 const maxBody = 1 << 20
 
-// tcp connects to a port of the machine, at the address that others use: what listens on the loopback alone serves nobody.
+// tcp connects to a port at the machine's own address, so that a service bound only to loopback fails the check.
 func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds bool, found string) {
 	to := net.JoinHostPort(cmp.Or(address, "127.0.0.1"), strconv.FormatUint(uint64(port), 10))
 	conn, err := x.dial(ctx, "tcp", to)
@@ -33,11 +33,11 @@ func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds 
 	case err != nil:
 		return false, "cannot connect to " + to
 	}
-	_ = conn.Close() // nothing was said
+	_ = conn.Close()
 	return true, to + " takes connections"
 }
 
-// http gets an address. The client of net/http would be a megabyte of the agent; this needs no more than one request.
+// http sends one GET request. It avoids http.Client, which would add a megabyte to the agent.
 func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool, found string) {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -87,7 +87,7 @@ func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool
 	return false, fmt.Sprintf("it answers %s, and last %q", resp.Status, text.LastLine(string(body)))
 }
 
-// reason is an error of a connection without the ports of this side, which are others each time.
+// reason describes a connection error without the local port, which differs each time.
 func reason(err error) string {
 	var on *net.OpError
 	if errors.As(err, &on) && on.Err != nil {

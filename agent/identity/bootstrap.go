@@ -49,7 +49,7 @@ func checkEndpoints(endpoints []string) error {
 	return nil
 }
 
-// scrub removes the token from the bootstrap file and keeps all else in it.
+// scrub blanks the token in the bootstrap file and keeps the other fields.
 func scrub(h host.Host, path string) error {
 	data, err := h.ReadFile(path)
 	if err != nil {

@@ -14,7 +14,7 @@ type clock struct {
 	offset time.Duration
 }
 
-// recordServerTime notes that a server's clock said server between sent and received, which have monotonic readings.
+// recordServerTime stores a time that a server read between sent and received. Both must have monotonic readings.
 func (c *clock) recordServerTime(server, sent, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,7 +22,7 @@ import (
 
 const (
 	stateFile = "state.json"
-	// maxEndpoints bounds what a server may hand out.
+	// maxEndpoints bounds the endpoints of a trust bundle.
 	maxEndpoints = 64
 )
 
@@ -33,11 +33,11 @@ type Config struct {
 	Bootstrap string
 	// Dir is the directory of key, certificate and trust below the host's root. Default: /var/lib/provisionr-agent/identity.
 	Dir string
-	// Logger of what becomes of the identity. Required.
+	// Logger is required.
 	Logger *slog.Logger
 }
 
-// Identity is the machine's identity on disk. Safe for several goroutines.
+// Identity is the machine's identity on disk. It is safe for concurrent use.
 type Identity struct {
 	config    Config
 	bootstrap *Bootstrap
@@ -54,17 +54,17 @@ type Identity struct {
 type state struct {
 	ClusterID string `json:"cluster_id"`
 	MachineID string `json:"machine_id"`
-	// Attempt whose token the certificate was got with.
+	// Attempt is the launch attempt whose token obtained the certificate.
 	Attempt uint32 `json:"attempt"`
-	// TrustVersion and Endpoints are of the newest trust bundle; its roots are beside the certificate.
+	// TrustVersion and Endpoints come from the newest trust bundle. Its roots are stored with the certificate.
 	TrustVersion uint64   `json:"trust_version"`
 	Endpoints    []string `json:"endpoints"`
 	// ClockOffset is the servers' time less the machine's, in nanoseconds.
 	ClockOffset time.Duration `json:"clock_offset_ns"`
 }
 
-// Open reads the identity, and makes the key if there is none. A bootstrap file of another machine or cluster than the
-// identity on disk, with a token in it, starts a new identity: the disk was reused.
+// Open loads the identity, and generates the key if there is none. If the bootstrap file has a token for another machine or cluster, the
+// disk was reused, and Open starts a new identity.
 func Open(c Config) (*Identity, error) {
 	if c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot open identity: a logger is required")
@@ -132,7 +132,7 @@ func (i *Identity) loadState() error {
 // MachineID is the id of the machine.
 func (i *Identity) MachineID() string { return i.id.Name }
 
-// Joined reports whether there is a certificate and no newer token to be used.
+// Joined reports whether the machine has a certificate and no unused token of another attempt.
 func (i *Identity) Joined() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -142,8 +142,7 @@ func (i *Identity) Joined() bool {
 	return i.bootstrap.Token == "" || i.bootstrap.Attempt == i.state.Attempt
 }
 
-// Endpoints are where servers may be found, in random order: those of the newest trust bundle first, then those of the
-// bootstrap file that are not among them.
+// Endpoints returns the server endpoints of the newest trust bundle, followed by any others in the bootstrap file. Each group is shuffled.
 func (i *Identity) Endpoints() []string {
 	i.mu.Lock()
 	known := slices.Clone(i.state.Endpoints)
@@ -178,8 +177,7 @@ func (i *Identity) RenewRequest() (*agentv1.RenewRequest, error) {
 	return &agentv1.RenewRequest{Csr: csr}, nil
 }
 
-// Accept stores the certificate that a server issued in answer to a request sent at that time, on disk first.
-// After a Join the token is scrubbed.
+// Accept saves and then uses the certificate in a server's response, and scrubs the join token. sent is the time of the request.
 func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	chain, err := pki.TLSCertificate(r.Certificate, i.store.Key())
 	if err != nil {
@@ -199,7 +197,7 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	case r.Trust == nil || r.Trust.Version < i.state.TrustVersion:
 		roots = pki.EncodeCerts(i.store.Roots()...)
 	default:
-		if err := i.takeTrust(&next, r.Trust); err != nil {
+		if err := i.applyTrust(&next, r.Trust); err != nil {
 			return err
 		}
 	}
@@ -210,12 +208,12 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	if err := i.save(next); err != nil {
 		return err
 	}
-	// Tickets hold the old certificate on the server's side.
+	// A resumed TLS session would still present the old certificate.
 	i.sessions = tls.NewLRUClientSessionCache(maxEndpoints)
 	return scrub(i.config.Host, i.config.Bootstrap)
 }
 
-// SetTrust takes a trust bundle that is newer than the present one, on disk first; an older one is ignored.
+// SetTrust saves and then uses a trust bundle, unless the current one is at least as new.
 func (i *Identity) SetTrust(t *agentv1.Trust) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -227,11 +225,11 @@ func (i *Identity) SetTrust(t *agentv1.Trust) error {
 		return err
 	}
 	next := i.state
-	if err := i.takeTrust(&next, t); err != nil {
+	if err := i.applyTrust(&next, t); err != nil {
 		return err
 	}
 	if slices.Equal(next.Endpoints, i.state.Endpoints) && bytes.Equal(t.Roots, pki.EncodeCerts(i.store.Roots()...)) {
-		i.state = next // it says nothing new: the version is written with what comes next
+		i.state = next // Only the version changed. It is saved with the next write.
 		return nil
 	}
 	chain, err := encodeChain(cert)
@@ -244,7 +242,7 @@ func (i *Identity) SetTrust(t *agentv1.Trust) error {
 	return i.save(next)
 }
 
-func (i *Identity) takeTrust(next *state, t *agentv1.Trust) error {
+func (i *Identity) applyTrust(next *state, t *agentv1.Trust) error {
 	if t.ClusterId != i.id.Cluster {
 		return errs.New(errs.Internal, "cannot accept trust bundle: it belongs to cluster %q", t.ClusterId)
 	}
@@ -255,7 +253,7 @@ func (i *Identity) takeTrust(next *state, t *agentv1.Trust) error {
 	return checkEndpoints(t.Endpoints)
 }
 
-// save writes the state and takes it. The caller holds the lock.
+// save writes the state and makes it current. The caller holds mu.
 func (i *Identity) save(next state) error {
 	data, err := json.MarshalIndent(next, "", "  ")
 	if err != nil {

@@ -18,12 +18,12 @@ const (
 	minRenewal = time.Second
 )
 
-// JoinTLS is for Join alone: no client certificate, the authority's key pinned, time not looked at.
+// JoinTLS returns the configuration for Join. It has no client certificate, pins the authority's key and ignores validity periods.
 func (i *Identity) JoinTLS() (*tls.Config, error) {
 	return pki.ClientTLS(pki.ClientConfig{Pins: i.bootstrap.CAPins, Cluster: i.bootstrap.ClusterID})
 }
 
-// TLS is for all calls but Join: mutual, with the roots of the trust bundle.
+// TLS returns the mutual TLS configuration for all other calls.
 func (i *Identity) TLS() (*tls.Config, error) {
 	i.mu.Lock()
 	sessions := i.sessions
@@ -39,7 +39,7 @@ func (i *Identity) TLS() (*tls.Config, error) {
 	return config, nil
 }
 
-// verify accepts a server that is right by any of the clock's candidates. Only an error about time leads to the next one.
+// verify accepts a server whose certificate is valid at any of the clock's candidate times. Other errors are final.
 func (i *Identity) verify(cs tls.ConnectionState, c pki.ClientConfig) error {
 	var first error
 	for _, at := range i.clock.candidates() {
@@ -77,21 +77,21 @@ func (i *Identity) Observe(server, sent time.Time) {
 		next.ClockOffset = 0
 	}
 	if err := i.save(next); err != nil {
-		i.config.Logger.Warn("cannot note the clock's offset", "error", err)
+		i.config.Logger.Warn("cannot save the clock's offset", "error", err)
 	}
 }
 
 // Skew is how far the machine's clock is ahead of the servers', negative if behind; zero while unknown.
 func (i *Identity) Skew() time.Duration { return i.clock.skew() }
 
-// Expired reports whether the certificate has ended by the servers' time, as far as it is known.
+// Expired reports whether the certificate has expired by the estimated server time.
 func (i *Identity) Expired() bool {
 	cert, err := i.store.Certificate()
 	return err == nil && pki.Expired(cert.Leaf, i.clock.now())
 }
 
-// RenewIn is the wait until the certificate is to be renewed: half of its life, and up to a tenth more by chance, so that
-// machines that joined together do not renew together.
+// RenewIn returns the time until renewal: at half the certificate's lifetime, plus a jitter of up to a tenth so that machines that joined
+// together do not renew together.
 func (i *Identity) RenewIn() (time.Duration, error) {
 	cert, err := i.store.Certificate()
 	if err != nil {

@@ -22,7 +22,7 @@ func (s *session) handleRequest(ctx context.Context, ask *agentv1.Ask) error {
 	s.tasks.Go(func() {
 		defer func() { <-s.asks }()
 		a, next := s.Ask(ctx, ask)
-		// Where this fails the session is over, and the question with it.
+		// Sending fails only when the session has ended.
 		if answer(a) == nil && next != nil {
 			next()
 		}
@@ -30,7 +30,7 @@ func (s *session) handleRequest(ctx context.Context, ask *agentv1.Ask) error {
 	return nil
 }
 
-// refuse answers where there is nobody to ask.
+// refuse is the default of [Config.Ask].
 func refuse(context.Context, *agentv1.Ask) (*agentv1.Answer, func()) {
 	return &agentv1.Answer{Error: errs.New(errs.Unsupported, "this agent accepts no requests").Error()}, nil
 }

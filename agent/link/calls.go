@@ -76,7 +76,7 @@ func (l *Link) Fetch(ctx context.Context, request *agentv1.FetchRequest) (next f
 	return stream.Recv, nil
 }
 
-// Confirm asks, on a connection made for it, which ports of this machine are reached from outside. It tries every endpoint.
+// Confirm asks a server, over a new connection, which ports of this machine are reachable. It tries every endpoint.
 func (l *Link) Confirm(ctx context.Context, ports []uint32) ([]*agentv1.Reach, error) {
 	var failed []error
 	for _, endpoint := range l.Identity.Endpoints() {
@@ -84,7 +84,7 @@ func (l *Link) Confirm(ctx context.Context, ports []uint32) ([]*agentv1.Reach, e
 		if err == nil {
 			return reached, nil
 		}
-		failed = append(failed, at(endpoint, err))
+		failed = append(failed, endpointError(endpoint, err))
 		if ctx.Err() != nil {
 			break
 		}

@@ -23,10 +23,10 @@ const (
 	addressTimeout = 5 * time.Second
 	firstRetry     = 200 * time.Millisecond
 	lastRetry      = time.Minute
-	// settled is how long a session must last to reset the back-off.
-	settled = 10 * time.Second
-	// pingInterval is longer than servers are silent, for they probe every 20 s: a ping is sent only where they are dead or
-	// cut off. Servers allow 10 s.
+	// stableAfter is how long a session must last to reset the back-off.
+	stableAfter = 10 * time.Second
+	// pingInterval exceeds the servers' 20 s probe interval, so the agent pings only a dead or unreachable server. Servers allow one ping
+	// every 10 s.
 	pingInterval = 30 * time.Second
 	pingTimeout  = 15 * time.Second
 )
@@ -34,8 +34,8 @@ const (
 // Dialer opens a connection to a server's host:port.
 type Dialer func(ctx context.Context, endpoint string) (net.Conn, error)
 
-// connect prepares a connection to one endpoint; it is made by the first call. It is tuned for one quiet stream: buffers
-// are small or shared, for they would be idle nearly always.
+// connect returns a client for one endpoint, which dials at its first call. Its buffers are small or shared, because its one stream is
+// almost always idle.
 func connect(endpoint string, config *tls.Config, agentVersion string, dial Dialer) (*grpc.ClientConn, error) {
 	if dial == nil {
 		dial = dialAny
@@ -49,7 +49,7 @@ func connect(endpoint string, config *tls.Config, agentVersion string, dial Dial
 		grpc.WithInitialConnWindowSize(64<<10),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(desired.MaxComponent+64<<10)),
-		// This package tries again itself, at every endpoint; gRPC must not do so behind its back.
+		// This package retries across all endpoints, so gRPC must not retry by itself.
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: lastRetry, MaxDelay: lastRetry}, MinConnectTimeout: attemptTimeout}),
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
@@ -83,8 +83,8 @@ func dialAny(ctx context.Context, endpoint string) (net.Conn, error) {
 	return nil, fmt.Errorf("cannot reach %s: %w", endpoint, errors.Join(failed...))
 }
 
-// wait is the pause after a number of rounds without success: doubling, capped, less up to half by chance.
-func wait(failures int) time.Duration {
+// retryDelay returns a capped exponential back-off, minus a jitter of up to half.
+func retryDelay(failures int) time.Duration {
 	d := lastRetry
 	if failures < 10 {
 		d = min(firstRetry<<max(0, failures-1), lastRetry)

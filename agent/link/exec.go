@@ -71,10 +71,10 @@ func (s *session) exec(ctx context.Context, e *agentv1.Exec) error {
 	s.tasks.Go(func() {
 		defer cancel()
 		defer s.execs.remove(e.Id)
-		stdout := pieces(func(p []byte) error {
+		stdout := chunkWriter(func(p []byte) error {
 			return s.enqueue(run, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stdout{Stdout: p}}))
 		})
-		stderr := pieces(func(p []byte) error {
+		stderr := chunkWriter(func(p []byte) error {
 			return s.enqueue(run, output(e.Id, &agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stderr{Stderr: p}}))
 		})
 		command := host.Command{Path: e.Command[0], Args: e.Command[1:], Stdin: bytes.NewReader(e.Stdin), Timeout: timeout}
@@ -83,7 +83,7 @@ func (s *session) exec(ctx context.Context, e *agentv1.Exec) error {
 		if err != nil {
 			end.Event = &agentv1.ExecOutput_Error{Error: err.Error()}
 		}
-		// Said to the session, not to the command's own context, which may have been canceled.
+		// Use the session's context, because the command's may have been canceled.
 		_ = s.enqueue(ctx, output(e.Id, end))
 	})
 	return nil
@@ -94,10 +94,10 @@ func output(id string, o *agentv1.ExecOutput) *agentv1.AgentMessage {
 	return &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_ExecOutput{ExecOutput: o}}
 }
 
-// pieces is a writer that hands on copies of at most maxPiece bytes.
-type pieces func(p []byte) error
+// chunkWriter passes on copies of its input in chunks of at most maxPiece bytes.
+type chunkWriter func(p []byte) error
 
-func (f pieces) Write(p []byte) (int, error) {
+func (f chunkWriter) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
 		n := min(len(p), maxPiece)

@@ -33,7 +33,7 @@ type Runner interface {
 	Stream(ctx context.Context, c host.Command, stdout, stderr io.Writer) (exit int, err error)
 }
 
-// Config of a Link. All fields but Connected and Ask are required.
+// Config of a Link. Connected, Ask, Dialer and Program are optional.
 type Config struct {
 	Identity *identity.Identity
 	Store    Store
@@ -43,8 +43,8 @@ type Config struct {
 	Desired func(*desired.State)
 	// Verify repeats all proofs and puts the results into the outbox.
 	Verify func(context.Context)
-	// Ask does one thing that a server wants and answers it; id is filled in by the link. Next, where not nil, is called once
-	// the answer was given to the stream. Nil refuses all.
+	// Ask handles a server's request. The link sets the answer's ID, and calls next, if not nil, after queueing the answer. Default: all
+	// requests are refused.
 	Ask func(ctx context.Context, ask *agentv1.Ask) (answer *agentv1.Answer, next func())
 	// Connected is called with the server's name when a session begins, and with "" when it ends.
 	Connected func(server string)
@@ -52,7 +52,7 @@ type Config struct {
 	Dialer Dialer
 	// AgentVersion and BootID are sent to the servers.
 	AgentVersion string
-	// Program is the SHA-256 of the agent's program; empty where it has none of its own.
+	// Program is the SHA-256 of the agent's binary, or empty if it does not run as its own process.
 	Program []byte
 	BootID  string
 	Logger  *slog.Logger
@@ -63,7 +63,7 @@ type Link struct {
 	Config
 	verifies chan struct{}
 	asks     chan struct{}
-	// client is that of the session's connection, or nil.
+	// client uses the session's connection. It is nil between sessions.
 	client atomic.Pointer[agentv1.AgentServiceClient]
 }
 
@@ -81,7 +81,7 @@ func New(c Config) (*Link, error) {
 	return &Link{Config: c, verifies: make(chan struct{}, maxVerifies), asks: make(chan struct{}, maxAsks)}, nil
 }
 
-// Run joins where needed and keeps a session until ctx ends; it returns nil then.
+// Run joins if necessary and maintains a session. It returns nil when ctx ends.
 func (l *Link) Run(ctx context.Context) error {
 	failures := 0
 	reported := ""
@@ -90,16 +90,16 @@ func (l *Link) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		if lasted >= settled {
+		if lasted >= stableAfter {
 			failures = 0
 		}
 		failures++
-		// Each cause is logged once until it changes: a server that is away for a night is one line.
-		if text := err.Error(); text != reported || lasted >= settled {
+		// Log a cause only when it changes, so that a long outage takes one line.
+		if text := err.Error(); text != reported || lasted >= stableAfter {
 			reported = text
 			l.Logger.Warn("no session with a server", "error", err, "hint", errs.HintOf(err), "lasted", lasted.Round(time.Millisecond))
 		}
-		if !sleep(ctx, wait(failures)) {
+		if !sleep(ctx, retryDelay(failures)) {
 			break
 		}
 	}
@@ -138,22 +138,22 @@ func worst(failed []error) error {
 func (l *Link) attempt(ctx context.Context, endpoint string) (began bool, err error) {
 	if !l.Identity.Joined() {
 		if err := l.join(ctx, endpoint); err != nil {
-			return false, at(endpoint, err)
+			return false, endpointError(endpoint, err)
 		}
 	}
-	began, err = l.enter(ctx, endpoint)
+	began, err = l.runSession(ctx, endpoint)
 	if !began && ctx.Err() == nil && errs.Is(err, errs.Unauthenticated) {
-		// The certificate ended, by this machine's reckoning or the server's: renew it, and show the new one.
+		// The certificate has expired by this machine's clock or the server's. Renew it and try again.
 		if renewErr := l.renewAt(ctx, endpoint); renewErr != nil {
-			return false, at(endpoint, errors.Join(err, renewErr))
+			return false, endpointError(endpoint, errors.Join(err, renewErr))
 		}
-		began, err = l.enter(ctx, endpoint)
+		began, err = l.runSession(ctx, endpoint)
 	}
-	return began, at(endpoint, err)
+	return began, endpointError(endpoint, err)
 }
 
-// enter holds a session over a new connection.
-func (l *Link) enter(ctx context.Context, endpoint string) (began bool, err error) {
+// runSession runs a session over a new connection.
+func (l *Link) runSession(ctx context.Context, endpoint string) (began bool, err error) {
 	if l.Identity.Expired() {
 		return false, errs.New(errs.Unauthenticated, "the machine's certificate has expired")
 	}
@@ -174,7 +174,7 @@ func (l *Link) renewAt(ctx context.Context, endpoint string) error {
 	return l.renew(ctx, agentv1.NewAgentServiceClient(conn))
 }
 
-func at(endpoint string, err error) error {
+func endpointError(endpoint string, err error) error {
 	if err == nil {
 		return errs.New(errs.Unavailable, "session with %s ended", endpoint)
 	}

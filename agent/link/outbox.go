@@ -20,19 +20,19 @@ const (
 	maxProofs  = 4096
 )
 
-// Outbox holds what the servers are yet to know. One report is under way at a time; what comes meanwhile is merged into the
-// next one: the newest status and facts, the newest outcome of each proof, and the last changes. A report that was not acknowledged
-// when its session ended is merged with what came after it. Safe for several goroutines.
+// Outbox holds reports until a server acknowledges them. One report is in flight at a time. Later ones are merged, keeping the newest
+// status, facts and outcome of each proof, and the latest changes. A report that is unacknowledged when its session ends is merged in too.
+// An Outbox is safe for concurrent use.
 type Outbox struct {
 	ready chan struct{}
 
 	mu sync.Mutex
-	// status is the newest; it goes with every report.
+	// status is the newest status, which each new session is sent.
 	status *agentv1.Report
-	// next is what goes out next, nil if there is nothing; underway waits for its acknowledgement.
+	// next is the report to send, or nil. underway waits for its acknowledgement.
 	next, underway *agentv1.Report
 	sequence       uint64
-	// put counts calls of Put; nextPut and underwayPut are the counts that the two reports include, ackedPut what was acknowledged.
+	// put counts the calls of Put. underwayPut and ackedPut count those that were sent in full, and acknowledged.
 	put, underwayPut, ackedPut uint64
 	acked                      chan struct{}
 }
@@ -88,8 +88,8 @@ func (o *Outbox) signal() {
 	}
 }
 
-// restart begins a session: what was under way is to be sent again, and the status at least, for the servers may know less
-// than they acknowledged to an earlier session.
+// restart requeues the unacknowledged report for a new session. It queues at least the status, because the servers may have lost state that
+// they acknowledged earlier.
 func (o *Outbox) restart() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -123,7 +123,7 @@ func (o *Outbox) nextReport() *agentv1.Report {
 	return o.underway
 }
 
-// split returns what of a report goes into one message, oldest first, and the rest or nil.
+// split returns the oldest part of a report that fits one message, and the rest or nil.
 func split(r *agentv1.Report) (first, rest *agentv1.Report) {
 	if len(r.Changes) <= reportChanges && len(r.Proofs) <= reportProofs {
 		return r, nil
@@ -135,7 +135,7 @@ func split(r *agentv1.Report) (first, rest *agentv1.Report) {
 	return first, rest
 }
 
-// ack notes that a server has the report for good.
+// ack records a server's acknowledgement.
 func (o *Outbox) ack(sequence uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -140,7 +140,7 @@ func TestOutboxLosesNothing(t *testing.T) {
 
 func TestWaitIsCapped(t *testing.T) {
 	for failures := range 100 {
-		d := wait(failures)
+		d := retryDelay(failures)
 		limit := min(firstRetry<<min(max(0, failures-1), 20), lastRetry)
 		if d < limit/2 || d > limit {
 			t.Errorf("wait(%d) = %s, want %s to %s", failures, d, limit/2, limit)

@@ -29,7 +29,7 @@ type session struct {
 	// tasks are the goroutines of the session.
 	tasks sync.WaitGroup
 
-	// pending is the desired state that waits for components; asked says that all of them came once already.
+	// pending is the desired state whose components are being fetched. asked is true once damaged ones were requested again.
 	pending *agentv1.Desired
 	asked   bool
 	execs   execs
@@ -85,7 +85,7 @@ func (l *Link) session(ctx context.Context, client agentv1.AgentServiceClient) (
 	return true, err
 }
 
-// reason prefers what this side ended the session for to what gRPC makes of it.
+// reason returns the cause if this side ended the session, and otherwise the RPC error.
 func reason(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
@@ -140,7 +140,7 @@ func (s *session) keepRenewed(ctx context.Context, client agentv1.AgentServiceCl
 			return
 		}
 		if failures > 0 {
-			in = max(in, wait(failures+3))
+			in = max(in, retryDelay(failures+3))
 		}
 		if !sleep(ctx, in) {
 			return
@@ -165,7 +165,7 @@ func (s *session) receive(ctx context.Context) error {
 	}
 }
 
-// handle acts on a message. An error ends the session: the server said what cannot be used, or the disk is broken.
+// handle processes a message. An error, from an invalid message or a failing disk, ends the session.
 func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	switch m := m.Kind.(type) {
 	case *agentv1.ServerMessage_Desired:
@@ -188,7 +188,7 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	return nil
 }
 
-// trust takes a bundle. One that cannot be used is logged: the old one still serves.
+// trust installs a trust bundle. If that fails, the old one stays in use.
 func (s *session) trust(t *agentv1.Trust) {
 	if err := s.Identity.SetTrust(t); err != nil {
 		s.Logger.Error("cannot install the trust bundle", "error", err)
@@ -222,13 +222,13 @@ func (s *session) component(ctx context.Context, c *agentv1.Component) error {
 	return s.commit(ctx)
 }
 
-// commit makes the pending state the machine's. One that this agent cannot use is reported and does not end the session,
-// which would only bring it again.
+// commit makes the pending state current. An invalid state is reported without ending the session, since a new session would receive it
+// again.
 func (s *session) commit(ctx context.Context) error {
 	d := s.pending
 	state, err := s.Store.Commit(d)
 	if missing := s.Store.Missing(d); err != nil && len(missing) > 0 && !s.asked {
-		s.asked = true // a component was damaged on the disk since it was put there
+		s.asked = true // A stored component was corrupted.
 		return s.want(ctx, missing)
 	}
 	s.pending = nil
@@ -258,7 +258,7 @@ func (s *session) verify(ctx context.Context, id string) {
 		if s.Outbox.Flush(ctx) != nil {
 			return
 		}
-		// The session is over where this fails, and the request with it.
+		// This fails only when the session has ended.
 		_ = s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_VerifyDone{VerifyDone: &agentv1.VerifyDone{Id: id}}})
 	})
 }

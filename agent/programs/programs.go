@@ -36,7 +36,7 @@ const (
 	stallTimeout = 30 * time.Second
 )
 
-// validName reports whether a program may be called that: up to 63 of a-z, 0-9 and hyphens, the first a letter.
+// validName accepts up to 63 lower-case letters, digits and hyphens, starting with a letter.
 func validName(name string) bool {
 	for i, c := range []byte(name) {
 		if letter := 'a' <= c && c <= 'z'; !letter && (i == 0 || c != '-' && (c < '0' || c > '9')) {
@@ -51,25 +51,25 @@ type Fetcher interface {
 	Fetch(ctx context.Context, r *agentv1.FetchRequest) (next func() (*agentv1.FetchResponse, error), err error)
 }
 
-// Store is the programs of a host. Safe for several goroutines.
+// Store holds the programs of a host. It is safe for concurrent use.
 type Store struct {
 	host    *host.Host
 	fetcher Fetcher
 	mu      sync.Mutex
-	// whole are the programs that were hashed, as they were then: to hash one takes long.
-	whole map[string]state
+	// verified holds the state of each file when its hash was checked, because hashing is slow.
+	verified map[string]state
 }
 
-// state is what changes when a file does, even where its size and time of change are put back (stat(2)).
+// state detects a changed file even if its size and mtime were restored (stat(2)).
 type state struct {
 	inode        uint64
 	size         int64
 	mtime, ctime syscall.Timespec
 }
 
-// New returns the store of a host. A nil fetcher has what is there only.
+// New returns the store of a host. With a nil fetcher, only stored programs are available.
 func New(h *host.Host, f Fetcher) *Store {
-	return &Store{host: h, fetcher: f, whole: make(map[string]state)}
+	return &Store{host: h, fetcher: f, verified: make(map[string]state)}
 }
 
 // Path is where a program is kept.
@@ -125,14 +125,14 @@ func (s *Store) hasProgram(name string, sha []byte) bool {
 	if sys, ok := info.Sys().(*syscall.Stat_t); ok {
 		now = state{sys.Ino, sys.Size, sys.Mtim, sys.Ctim}
 	}
-	if was, ok := s.whole[name]; ok && was == now {
+	if was, ok := s.verified[name]; ok && was == now {
 		return true
 	}
 	sum, err := Sum(s.host, name)
 	if err != nil || !bytes.Equal(sum, sha) {
 		return false
 	}
-	s.whole[name] = now
+	s.verified[name] = now
 	return true
 }
 
@@ -150,7 +150,7 @@ func Sum(h *host.Host, name string) ([]byte, error) {
 	return sum.Sum(nil), nil
 }
 
-// fetch goes on with what is there of the program, and gives it its name when it is whole and right.
+// fetch starts or resumes a download, and renames the file into place once its hash matches.
 func (s *Store) fetch(ctx context.Context, to string, sha []byte) (err error) {
 	if err := s.host.MkdirAll(Dir, 0o755); err != nil {
 		return err
@@ -167,7 +167,7 @@ func (s *Store) fetch(ctx context.Context, to string, sha []byte) (err error) {
 		return err
 	}
 	if err := s.receive(ctx, f, h, sha, uint64(offset)); err != nil {
-		// To go on with what is there is only good where the way was bad: it may be too long, or what fills the disk.
+		// Discard a partial file that is too long or that fills the disk. After other errors it can be resumed.
 		if errs.Is(err, errs.Invalid) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			err = errors.Join(err, os.Remove(part))
 		}

@@ -18,11 +18,11 @@ import (
 // sshdDropIn is where the host's certificates are named.
 const sshdDropIn = "/etc/ssh/sshd_config.d/10-provisionr.conf"
 
-// hostCertificate is what counts of a certificate of OpenSSH (PROTOCOL.certkeys).
+// hostCertificate holds the relevant fields of an OpenSSH certificate (PROTOCOL.certkeys).
 type hostCertificate struct {
 	principals    []string
 	after, before uint64
-	// authority is the public key that signed it, in wire format; signed says that the signature is right, where it is ed25519.
+	// authority is the signing key in wire format. signed is false for a bad Ed25519 signature; other algorithms are not checked.
 	authority []byte
 	signed    bool
 }
@@ -77,7 +77,7 @@ func (p *Prover) certified(s *desired.State) verdict {
 	return proven(expected, expected)
 }
 
-// wire is the key of a line of authorized_keys(5) or of a certificate's file.
+// wire decodes the key in a line of authorized_keys(5) or of a certificate file.
 func wire(line string) []byte {
 	for _, field := range strings.Fields(line) {
 		if key, err := base64.StdEncoding.DecodeString(field); err == nil && len(key) > 8 {
@@ -95,7 +95,7 @@ var keyFields = map[string]int{
 	"ecdsa-sha2-nistp384-cert-v01@openssh.com": 2, "ecdsa-sha2-nistp521-cert-v01@openssh.com": 2,
 }
 
-// parseCertificate reads a line of a file named ...-cert.pub. Only certificates of hosts are taken.
+// parseCertificate parses the content of a -cert.pub file. It accepts only host certificates.
 func parseCertificate(line []byte) (*hostCertificate, error) {
 	whole := wire(string(line))
 	r := wireReader{rest: whole}
@@ -107,14 +107,14 @@ func parseCertificate(line []byte) (*hostCertificate, error) {
 	for range n + 1 { // the nonce and the key
 		r.text()
 	}
-	r.take(8) // the serial number
-	typ := r.take(4)
+	r.next(8) // the serial number
+	typ := r.next(4)
 	r.text() // its id
 	c := &hostCertificate{}
 	for list := (wireReader{rest: r.text()}); len(list.rest) > 0 && !list.short; {
 		c.principals = append(c.principals, string(list.text()))
 	}
-	after, before := r.take(8), r.take(8)
+	after, before := r.next(8), r.next(8)
 	r.text() // critical options
 	r.text() // extensions
 	r.text() // reserved
@@ -133,13 +133,13 @@ func parseCertificate(line []byte) (*hostCertificate, error) {
 	return c, nil
 }
 
-// wireReader reads the data types of RFC 4251 section 5. After the end it gives zeroes and is short.
+// wireReader reads the data types of RFC 4251 section 5. Reading past the end returns zeros and sets short.
 type wireReader struct {
 	rest  []byte
 	short bool
 }
 
-func (r *wireReader) take(n int) []byte {
+func (r *wireReader) next(n int) []byte {
 	if n < 0 || n > len(r.rest) {
 		r.rest, r.short = nil, true
 		return make([]byte, min(max(n, 0), 8))
@@ -149,4 +149,4 @@ func (r *wireReader) take(n int) []byte {
 	return b
 }
 
-func (r *wireReader) text() []byte { return r.take(int(binary.BigEndian.Uint32(r.take(4)))) }
+func (r *wireReader) text() []byte { return r.next(int(binary.BigEndian.Uint32(r.next(4)))) }

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// defaultOffset is the largest right offset where the pool states none.
+	// defaultOffset is the tolerated clock offset if the pool sets none.
 	defaultOffset = 100 * time.Millisecond
-	// maxTimeServers bounds how many time servers are asked; timeTries are the samples of which the best counts.
+	// maxTimeServers bounds the servers that are queried. The best of timeTries samples is used.
 	maxTimeServers = 4
 	timeTries      = 3
 )
 
-// clock proves the machine's time beside the first of its time servers that answers.
+// clock compares the machine's clock with the first of its time servers that answers.
 func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
 	most := s.Pool.GetMaxClockOffset().AsDuration()
 	if most <= 0 {
@@ -39,12 +39,12 @@ func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
 		return unprovable(expected, "no time server answers"+note, "check that the machine reaches its time servers on UDP port 123")
 	}
 	p.known.set(server, best)
-	// Half of the way there and back is the sample's error (RFC 5905 section 8).
+	// A sample's error is half its round-trip time (RFC 5905 section 8).
 	switch off := best.Offset.Abs(); {
 	case off <= most:
 		return proven(expected, "within "+most.String()+" of "+server+note)
 	case off <= most+best.RTT/2:
-		return unprovable(expected, "the way to "+server+" answers too slowly for a measurement"+note, "use a time server that is nearer")
+		return unprovable(expected, server+" answers too slowly for a measurement"+note, "use a time server that is nearer")
 	}
 	side := "behind"
 	if best.Offset < 0 {
@@ -54,13 +54,13 @@ func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
 	if note != "" {
 		remedy = "set the clock of the machine's host, or see whether the time server is right"
 	}
-	return failed(expected, fmt.Sprintf("about %s %s %s", class(best.Offset.Abs()), side, server)+note, remedy)
+	return failed(expected, fmt.Sprintf("about %s %s %s", bucket(best.Offset.Abs()), side, server)+note, remedy)
 }
 
-// maxDrift is how fast a clock may go wrong: no more than the kernel can correct (adjtimex(2)).
+// maxDrift is the assumed worst drift rate: the most that the kernel can correct (adjtimex(2)).
 const maxDrift = 500e-6
 
-// lastTime remembers how right the clock was, so that time servers may be away for as long as it cannot have gone wrong since.
+// lastTime holds the last measured offset. While no time server answers, the proof holds until drift could exceed the tolerance.
 type lastTime struct {
 	mu     sync.Mutex
 	server string
@@ -74,12 +74,12 @@ func (l *lastTime) set(server string, a ntp.Answer) {
 	l.server, l.off, l.at = server, a.Offset.Abs()+a.RTT/2, time.Now()
 }
 
-// now returns how wrong the clock can be at most, and beside which server; none where that was never known.
+// now returns the last server that answered, if any, and the largest possible offset from it now.
 func (l *lastTime) now(now time.Time) (server string, most time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	passed := now.Sub(l.at)
-	// That somebody has set the clock shows beside the time that really passed.
+	// A clock step shows as a difference between wall and monotonic time.
 	set := now.Round(0).Sub(l.at.Round(0)) - passed
 	return l.server, l.off + set.Abs() + time.Duration(float64(passed)*maxDrift)
 }
@@ -112,12 +112,12 @@ func (p *Prover) firstTime(ctx context.Context, servers []string) (string, ntp.A
 	return "", ntp.Answer{}
 }
 
-// class puts a duration into one of 1, 2, 5 times a power of ten: the text of a proof must not change with every sample.
-func class(d time.Duration) time.Duration {
+// bucket rounds a duration to 1, 2 or 5 times a power of ten, so that a proof's text does not change with every sample.
+func bucket(d time.Duration) time.Duration {
 	step := time.Millisecond
 	for {
 		for _, c := range []time.Duration{step, 2 * step, 5 * step} {
-			// The bounds between classes are in their geometric middle.
+			// The boundary is near the geometric mean of two buckets.
 			if float64(d) < float64(c)*1.5 {
 				return c
 			}

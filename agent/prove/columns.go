@@ -11,8 +11,8 @@ import (
 // repairs is the remedy for most differences: the agent repairs them itself.
 const repairs = "the agent repairs it in its next run"
 
-// always are the questions that every machine answers. Whole outlives the set: sshd may take its time.
-func (p *Prover) always(whole context.Context, s *desired.State, run outcomes) []proof {
+// commonProofs returns the proofs of every machine. whole is the context without [Timeout], which sshd may exceed.
+func (p *Prover) commonProofs(whole context.Context, s *desired.State, run outcomes) []proof {
 	m := s.Machine
 	return []proof{
 		{"os", func(context.Context) verdict { return p.os(m.GetOs()) }},
@@ -38,9 +38,8 @@ func (p *Prover) always(whole context.Context, s *desired.State, run outcomes) [
 	}
 }
 
-// asked are the questions that only some pools ask. The servers' list of them, which decides what a machine needs to be ready,
-// is in server/reconcile.
-func (p *Prover) asked(s *desired.State, run outcomes) []proof {
+// optionalProofs returns the proofs that depend on the pool's spec. server/reconcile has a matching list that decides readiness.
+func (p *Prover) optionalProofs(s *desired.State, run outcomes) []proof {
 	pool := s.Pool
 	var list []proof
 	add := func(wanted bool, assumption string, ask func(context.Context) verdict) {
@@ -48,7 +47,7 @@ func (p *Prover) asked(s *desired.State, run outcomes) []proof {
 			list = append(list, proof{assumption, ask})
 		}
 	}
-	// kind asks the resource and the machine itself.
+	// kind adds a proof that combines a resource's check with an independent observation.
 	kind := func(wanted bool, assumption, resource string, look func() verdict) {
 		add(wanted, assumption, func(context.Context) verdict { return both(resources(run, assumption, resource), look()) })
 	}
@@ -78,13 +77,13 @@ func networking(pool *agentv1.PoolComponent) bool {
 	return n.GetMtu() > 0 || len(n.GetAddresses())+len(n.GetRoutes()) > 0
 }
 
-// hasPolicy leaves out when to boot: that is up to the servers.
+// hasPolicy ignores the reboot settings, which the servers implement.
 func hasPolicy(o *agentv1.OsPolicy) bool {
 	return o.GetUnattendedUpgrades() != "" || o.GetSelinux() != "" || o.GetApparmor() != ""
 }
 
-// both joins what a resource says of itself with what was seen without it. Either can refute; what was seen proves alone where
-// the resource has not been asked yet.
+// both combines a resource's own check with an independent observation. Either can fail the proof. The observation alone proves it if the
+// resource has not been checked yet.
 func both(resource, seen verdict) verdict {
 	switch {
 	case resource.state == agentv1.ProofState_PROOF_STATE_FAILED, seen.expected == "":
@@ -95,10 +94,10 @@ func both(resource, seen verdict) verdict {
 	return seen
 }
 
-// nothing is the verdict of a look that has nothing to look at: the resource's word counts.
+// nothing is the verdict when there is nothing to observe, so that the resource's check decides.
 var nothing = verdict{}
 
-// mismatch is the verdict of a look at several things: what is wrong, or that nothing is.
+// mismatch fails a proof with a list of problems, or proves it if the list is empty.
 func mismatch(expected string, wrong []string, remedy string) verdict {
 	if len(wrong) > 0 {
 		return failed(expected, strings.Join(wrong, "; "), remedy)
@@ -106,7 +105,7 @@ func mismatch(expected string, wrong []string, remedy string) verdict {
 	return proven(expected, expected)
 }
 
-// sharedKernel is the verdict of what is the host's: a container shares its kernel.
+// sharedKernel is the verdict on a kernel setting in a container.
 func sharedKernel(expected string) verdict {
 	return unprovable(expected, "it belongs to the host's kernel, which this machine shares", "use provider qemu, where a machine has its own kernel")
 }

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// exchangeTimeout bounds one question to one server, and a lost packet is asked again once.
+	// exchangeTimeout bounds one query. A lost one is retried once.
 	exchangeTimeout = 600 * time.Millisecond
 	exchangeTries   = 2
 
@@ -25,14 +25,13 @@ const (
 	typePTR  = uint16(dnsmessage.TypePTR)
 )
 
-// errSilent says that a server does not answer: nothing is known then.
+// errSilent means that a server did not respond.
 var errSilent = errors.New("no answer")
 
-// errNotNow says that a server cannot answer for now, as one that has just started.
+// errNotNow is a temporary failure, for example of a server that has just started.
 var errNotNow = errors.New("SERVFAIL")
 
-// exchange asks one server one question and returns the sorted data of the answers of that kind. Only errors that wrap
-// errSilent are no answer.
+// exchange queries one server and returns the data of the answers, sorted. The error wraps errSilent if there was no response.
 func exchange(ctx context.Context, server, name string, kind uint16) ([]string, error) {
 	owner, err := dnsmessage.NewName(strings.TrimSuffix(name, ".") + ".")
 	if err != nil {

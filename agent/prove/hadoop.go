@@ -82,7 +82,7 @@ func (p *Prover) onePointer(ctx context.Context, s *desired.State) verdict {
 	servers := append([]string{p.stub}, s.Machine.GetDnsServers()...)
 	var wrong []string
 	for _, server := range servers[:min(len(servers), maxServers+1)] {
-		// A server that is away has no second PTR; that all are is said by dns.reverse.
+		// An unreachable server cannot return a second PTR. dns.reverse covers the case that none answers.
 		src := source{servers: []string{server}, mayBeSilent: server != p.stub}
 		if problem := p.askOne(ctx, src, arpa, typePTR, strings.ToLower(s.Machine.GetFqdn())); problem != "" {
 			wrong = append(wrong, server+": "+problem)
@@ -91,8 +91,8 @@ func (p *Prover) onePointer(ctx context.Context, s *desired.State) verdict {
 	return mismatch(expected, wrong, resolveIt)
 }
 
-// agreement proves that programs, which look into /etc/hosts first, and DNS say the same of this machine and its peers, both
-// ways.
+// agreement proves that the system resolver, which reads /etc/hosts first, agrees with DNS on the names and addresses of this machine and
+// its peers.
 func (p *Prover) agreement(ctx context.Context, s *desired.State) verdict {
 	const expected = "programs and DNS say the same"
 	type named struct{ fqdn, address string }
@@ -155,7 +155,7 @@ func (p *Prover) programsReverse(ctx context.Context, address, fqdn string) stri
 	return ""
 }
 
-// neverLoopback proves that the machine's own name leads to the network, in /etc/hosts too.
+// neverLoopback proves that the machine's own name does not resolve to a loopback address, not even in /etc/hosts.
 func (p *Prover) neverLoopback(ctx context.Context, s *desired.State) verdict {
 	expected := s.Machine.GetFqdn() + " is never a loopback address"
 	const remedy = "remove the name from the loopback lines of /etc/hosts, and check what writes them: cloud-init's manage_etc_hosts, or the image"

@@ -187,8 +187,8 @@ func (p *Prover) filtered(ctx context.Context, address string, port uint32) bool
 	return true
 }
 
-// portsClosed proves that no rule opens a daemon's port to every address. That the rules are in force, and that all else is dropped, is
-// what the proofs firewall and peer.firewall show.
+// portsClosed proves that no rule opens a daemon's port to every address. The firewall and peer.firewall proofs show that the rules are in
+// force.
 func portsClosed(_ context.Context, s *desired.State, h *installation) verdict {
 	const expected = "Hadoop's ports are closed to the world"
 	const remedy = "allow them only from the cluster's pools and your own ranges: without Kerberos, anyone who reaches them can run code"

@@ -33,7 +33,7 @@ func (p *Prover) sysctl(s *desired.State) verdict {
 			continue
 		}
 		for _, at := range paths {
-			// A parameter that is named itself is left out of patterns (sysctl.d(5)).
+			// An explicitly named parameter is excluded from patterns (sysctl.d(5)).
 			if exact := strings.TrimPrefix(at, "proc/sys/"); exact != name && named(wanted, exact) {
 				continue
 			}
@@ -55,8 +55,7 @@ func named(wanted map[string]string, at string) bool {
 	return false
 }
 
-// parameter is the path below /proc/sys of a name as in sysctl.d(5): where the first separator is a dot, dots and slashes
-// change places.
+// parameter converts a name to its path below /proc/sys. If the first separator is a dot, dots and slashes are swapped (sysctl.d(5)).
 func parameter(key string) string {
 	if i := strings.IndexAny(key, "./"); i >= 0 && key[i] == '/' {
 		return key
@@ -90,7 +89,7 @@ func (p *Prover) modules(s *desired.State) verdict {
 		loaded[canonical(name)] = true
 	}
 	release, _ := p.host.ReadFile("/proc/sys/kernel/osrelease")
-	// Modules of the kernel itself are in no list of loaded ones; without the file none is known to be.
+	// Built-in modules are not in /proc/modules. If this file is missing, none counts as built in.
 	builtin, _ := p.host.ReadFile(path.Join("/lib/modules", string(bytes.TrimSpace(release)), "modules.builtin"))
 	for line := range strings.Lines(string(builtin)) {
 		name, _, _ := strings.Cut(path.Base(strings.TrimSpace(line)), ".")
@@ -117,7 +116,7 @@ func (p *Prover) timezone(zone string) verdict {
 	defer root.Close()
 	target, err := root.Readlink("etc/localtime")
 	if errors.Is(err, fs.ErrNotExist) {
-		target = "zoneinfo/UTC" // what localtime(5) says of a file that is missing
+		target = "zoneinfo/UTC" // the default of localtime(5)
 	} else if err != nil {
 		target = "zoneinfo/a copy of unknown name"
 	}
@@ -133,7 +132,7 @@ func (p *Prover) timezone(zone string) verdict {
 
 func isUTC(zone string) bool { return zone == "UTC" || zone == "Etc/UTC" }
 
-// locale reads the system's LANG (locale.conf(5)) and looks for what the locale is made of.
+// locale checks the system's LANG (locale.conf(5)), and that the locale has been generated.
 func (p *Prover) locale(want string) verdict {
 	var found string
 	for _, name := range []string{"/etc/locale.conf", "/etc/default/locale"} {
@@ -166,7 +165,7 @@ func (p *Prover) locale(want string) verdict {
 	return proven(want, want)
 }
 
-// swap reads where the kernel swaps to. The first page of a swap file is its header: it is not counted (swapon(8)).
+// swap checks the active swap areas. Their size excludes the header page (swapon(8)).
 func (p *Prover) swap(s *desired.State) verdict {
 	want := s.Pool.GetSwap()
 	at := cmp.Or(want.GetPath(), "/swapfile")
@@ -200,7 +199,7 @@ func (p *Prover) swap(s *desired.State) verdict {
 	return proven(expected, expected)
 }
 
-// filesystems reads what is mounted where (proc_pid_mountinfo(5)), and whether by UUID.
+// filesystems checks the mounts (proc_pid_mountinfo(5)), and that each is configured by UUID.
 func (p *Prover) filesystems(s *desired.State) verdict {
 	const expected = "filesystems as desired"
 	if s.Machine.GetSharedKernel() {
@@ -210,7 +209,7 @@ func (p *Prover) filesystems(s *desired.State) verdict {
 	if err != nil {
 		return unprovable(expected, "the kernel does not list its mounts", "see whether /proc is mounted")
 	}
-	mounted := make(map[string][2]string) // the type and device of what is mounted last, by place
+	mounted := make(map[string][2]string) // type and device of the topmost mount, by mount point
 	for line := range strings.Lines(string(content)) {
 		before, after, ok := strings.Cut(line, " - ")
 		left, right := strings.Fields(before), strings.Fields(after)
@@ -218,7 +217,7 @@ func (p *Prover) filesystems(s *desired.State) verdict {
 			mounted[unescape(left[4])] = [2]string{right[0], unescape(right[1])}
 		}
 	}
-	table, _ := p.host.ReadFile("/etc/fstab") // a machine without one mounts nothing at boot, which is said below
+	table, _ := p.host.ReadFile("/etc/fstab") // A missing file is reported below as a missing entry.
 	ids := p.uuids()
 	var wrong []string
 	for _, f := range s.Pool.GetFilesystems() {
@@ -259,13 +258,13 @@ func (p *Prover) uuids() map[string]string {
 	return ids
 }
 
-// mountUnit reports whether the place's mount unit (systemd.mount(5)) has it by the UUID.
+// mountUnit reports whether a mount point's unit (systemd.mount(5)) refers to the UUID.
 func (p *Prover) mountUnit(place, id string) bool {
 	unit, err := p.host.ReadFile("/etc/systemd/system/" + host.UnitForPath(place, "mount"))
 	return err == nil && slices.Contains(strings.Split(string(unit), "\n"), "What=/dev/disk/by-uuid/"+id)
 }
 
-// byUUID reports whether fstab(5) has the place by the UUID.
+// byUUID reports whether a mount point's entry in fstab(5) refers to the UUID.
 func byUUID(table, place, id string) bool {
 	for line := range strings.Lines(table) {
 		fields := strings.Fields(line)

@@ -16,14 +16,14 @@ import (
 // maxServers bounds how many of the cluster's servers, and of those in resolv.conf, are asked.
 const maxServers = 3
 
-// source is a place to ask for names.
+// source is a group of DNS servers to check.
 type source struct {
 	name string
-	// servers of which one must answer, and none may answer wrongly.
+	// At least one of servers must answer, and none may answer wrongly.
 	servers []string
-	// mayBeSilent says that silence proves nothing against the machine: the cluster's servers may be away.
+	// mayBeSilent tolerates no answer at all: an outage of the cluster's servers is not the machine's fault.
 	mayBeSilent bool
-	// alsoShort says that the short name beside the full one is right: systemd-resolved answers all names of /etc/hosts.
+	// alsoShort accepts the short name next to the full one, because systemd-resolved returns all names in /etc/hosts.
 	alsoShort bool
 }
 
@@ -52,7 +52,7 @@ func (p *Prover) resolvConf() []string {
 	return nil
 }
 
-// forward proves that a name has one address, wherever it is asked.
+// forward proves that a name resolves to exactly one address in every source.
 func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address string) verdict {
 	own, err := netip.ParseAddr(address)
 	if err != nil || fqdn == "" {
@@ -60,7 +60,7 @@ func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address st
 	}
 	expected := fqdn + " is " + own.String()
 	problems := p.askAll(ctx, s, fqdn, addressType(own), own.String())
-	// What programs see, /etc/hosts included: a loopback address there is the classic fault.
+	// The system resolver also reads /etc/hosts, which often maps the name to a loopback address.
 	got, err := p.lookup(ctx, fqdn)
 	switch {
 	case err != nil:
@@ -84,7 +84,7 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	return namesVerdict(address+" is "+fqdn, problems)
 }
 
-// resolveIt is what to do about names that are wrong.
+// resolveIt is the remedy for wrong names.
 const resolveIt = "see dns records of the machine, and the resolver of the machine that found this"
 
 func namesVerdict(expected string, problems []string) verdict {
@@ -174,7 +174,7 @@ func withoutShort(data []string, fqdn string) []string {
 	return slices.DeleteFunc(slices.Clone(data), func(s string) bool { return s == short })
 }
 
-// lookupError is the stable part of a resolver's error: its text has ports and addresses in it.
+// lookupError describes a resolver error without the ports and addresses, which vary.
 func lookupError(err error) string {
 	var d *net.DNSError
 	switch {

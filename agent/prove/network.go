@@ -104,14 +104,13 @@ func (p *Prover) network(s *desired.State) verdict {
 	return mismatch(expected, wrong, repairs)
 }
 
-// route is one of the kernel's.
 type route struct {
 	to     netip.Prefix
 	via    netip.Addr
 	metric uint32
 }
 
-// routes reads /proc/net/route and /proc/net/ipv6_route of the machine's network namespace. What cannot be read has none.
+// routes reads the IPv4 and IPv6 routes of the machine's network namespace. An unreadable table counts as empty.
 func (p *Prover) routes() []route {
 	var list []route
 	v4, _ := p.host.ReadFile("/proc/self/net/route")
@@ -148,7 +147,7 @@ func (p *Prover) routes() []route {
 	return list
 }
 
-// hostOrder reads an address of /proc/net/route: eight hexadecimal digits of a number in the order of the machine's octets.
+// hostOrder parses an address in /proc/net/route: eight hexadecimal digits in host byte order.
 func hostOrder(text string) (netip.Addr, bool) {
 	n, err := strconv.ParseUint(text, 16, 32)
 	if err != nil || len(text) != 8 {
@@ -182,9 +181,9 @@ func (p *Prover) vpn(s *desired.State) verdict {
 	return proven(expected, expected)
 }
 
-// vpnPeer proves that a peer answers through the VPN, which it only can after a handshake of both.
+// vpnPeer proves that a peer answers through the VPN, which implies a completed handshake.
 func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Member) verdict {
-	// Beyond the mesh limit members that are behind a relay are no nodes.
+	// Above the mesh limit, members behind a relay are not in s.VPN.
 	text := peer.VpnAddress
 	if at := slices.IndexFunc(s.VPN, func(n *agentv1.VpnNode) bool { return n.MachineId == peer.MachineId }); at >= 0 {
 		text = s.VPN[at].Address
@@ -206,7 +205,7 @@ func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Me
 }
 
 const (
-	// pingTries are sent pingEvery, which leaves the first time for the handshake that it begins.
+	// Several pings are sent, because the first may only start the handshake.
 	pingTries = 3
 	pingEvery = 500 * time.Millisecond
 )
@@ -228,11 +227,11 @@ func ping(ctx context.Context, address netip.Addr) error {
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	id := uint16(time.Now().UnixNano()) // tells apart the pings of this process at a time
+	id := uint16(time.Now().UnixNano()) // distinguishes concurrent pings
 	last := errors.New("no answer")
 	for try := range pingTries {
 		if _, err := conn.Write(echo(request, id, uint16(try))); err != nil {
-			last = err // as ENOKEY, until the handshake is done
+			last = err // for example ENOKEY, until the handshake is done
 		}
 		if err := conn.SetReadDeadline(time.Now().Add(pingEvery)); err != nil {
 			return err

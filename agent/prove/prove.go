@@ -28,14 +28,14 @@ const (
 	// bannerTimeout bounds the wait for sshd's first line. It starts a process for each connection, which takes more than
 	// a second on a machine that is emulated or busy.
 	bannerTimeout = 5 * time.Second
-	// allPeers is the largest pool in which every machine looks at every other; in larger ones it looks at ringPeers.
+	// In a pool of up to allPeers machines, each probes all others. In a larger one, each probes ringPeers.
 	allPeers  = 20
 	ringPeers = 4
 	// maxText bounds each text of a proof, in bytes.
 	maxText = 512
-	// CanaryPort is where the listener of the deny proof is. No rule allows it.
+	// CanaryPort has a listener that no rule allows, to prove that the firewall blocks.
 	CanaryPort = ports.Canary
-	// ConfirmPort is where the agent greets peers and servers with the machine's id: the machine's network is always allowed to.
+	// ConfirmPort is where the agent answers with the machine's ID. It is always open to the machine's network.
 	ConfirmPort = ports.Greeting
 	sshPort     = ports.SSH
 )
@@ -44,20 +44,20 @@ const (
 type Config struct {
 	// Host is the machine. Required.
 	Host *host.Host
-	// Results answers the outcome of checking all resources, as converge.Check does, or that of the last run. It ends with ctx.
-	// Nil makes the proofs that rest on it unprovable.
+	// Results returns the outcome of checking all resources, or of the last run. It must return when ctx ends. If it is nil, the proofs
+	// that need it are unprovable.
 	Results func(ctx context.Context) (*converge.Run, error)
 	// Stub is host:port of the agent's DNS stub. Default: 127.0.0.62:53.
 	Stub string
 }
 
-// Prover makes proofs. Its methods are safe for several goroutines.
+// Prover runs proofs. It is safe for concurrent use.
 type Prover struct {
 	host    *host.Host
 	results func(ctx context.Context) (*converge.Run, error)
 	stub    string
 
-	// The ways to the outside, exchanged by tests.
+	// Network access, which tests replace.
 	dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	lookup   func(ctx context.Context, name string) ([]netip.Addr, error)
 	reversed func(ctx context.Context, address string) ([]string, error)
@@ -90,13 +90,13 @@ func New(c Config) (*Prover, error) {
 	}, nil
 }
 
-// proof is one question of a set.
+// proof checks one assumption.
 type proof struct {
 	assumption string
 	ask        func(ctx context.Context) verdict
 }
 
-// verdict is the answer to one question.
+// verdict is the result of a proof.
 type verdict struct {
 	state                   agentv1.ProofState
 	expected, found, remedy string
@@ -119,13 +119,13 @@ func (p *Prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	whole := ctx
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	run, join := p.checked(ctx)
+	run, join := p.startCheck(ctx)
 	defer join()
-	return runProofs(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.always(whole, s, run), p.asked(s, run), p.hadoop(s), p.hadoopInstallation(whole, s))))
+	return runProofs(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.commonProofs(whole, s, run), p.optionalProofs(s, run), p.hadoop(s), p.hadoopInstallation(whole, s))))
 }
 
-// Peers proves what only this machine can prove about others of its pool: in order of slots, peer.dns before peer.firewall
-// before vpn.peer. Where the pool has no firewall or no VPN, theirs is left out.
+// Peers returns this machine's proofs about others in its pool, in slot order: peer.dns, then peer.firewall and vpn.peer if the pool has a
+// firewall or a VPN.
 func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -146,7 +146,7 @@ func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	return slices.Concat(sets...)
 }
 
-// runProofs asks all questions at once.
+// runProofs runs proofs concurrently.
 func runProofs(ctx context.Context, machine string, list []proof) []*agentv1.Proof {
 	answers := make([]*agentv1.Proof, len(list))
 	inParallel(len(list), func(i int) {
@@ -159,8 +159,8 @@ func runProofs(ctx context.Context, machine string, list []proof) []*agentv1.Pro
 	return answers
 }
 
-// answer asks. A panic is the proof's own failure: the others, and the agent, go on. What a question leaves out is filled in:
-// everything that is not proven says what was found and what to do.
+// answer runs the proof. A panic makes only this proof unprovable. Missing texts get defaults, so that every verdict other than proven has
+// a finding and a remedy.
 func (q proof) answer(ctx context.Context) (v verdict) {
 	defer func() {
 		if defect := recover(); defect != nil {
@@ -190,8 +190,8 @@ func bounded(s string) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-// Sample returns the peers that this machine looks at: all of a small pool, else its successors in the ring of slots, so
-// that every machine is looked at by as many others.
+// Sample returns the peers that this machine probes: all of a small pool, or else its successors in the ring of slots, which gives every
+// machine the same number of observers.
 func Sample(s *desired.State) []*agentv1.Member {
 	peers := s.Peers()
 	if len(peers) < allPeers {

@@ -479,7 +479,7 @@ func TestClass(t *testing.T) {
 		0: time.Millisecond, 140 * time.Millisecond: 100 * time.Millisecond, 9990 * time.Millisecond: 10 * time.Second, 10010 * time.Millisecond: 10 * time.Second,
 		24 * time.Hour: 100000 * time.Second,
 	} {
-		if got := class(d); got != want {
+		if got := bucket(d); got != want {
 			t.Errorf("class of %s is %s, want %s", d, got, want)
 		}
 	}

@@ -16,14 +16,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// A port is silent once it has not answered for silenceTurns times as long as another port of the machine took to, for
-// minSilence at least and probeTimeout at most.
+// A port counts as silent after silenceTurns times the response time of another port of the same machine, but after at least minSilence and
+// at most probeTimeout.
 const (
 	silenceTurns = 20
 	minSilence   = 250 * time.Millisecond
 )
 
-// maxLine bounds the first line that a probed port says; RFC 4253 section 4.2 allows 255 bytes.
+// maxLine bounds the banner of a probed port. RFC 4253 section 4.2 allows 255 bytes.
 const maxLine = 256
 
 // reply is the result of a connection attempt.
@@ -34,11 +34,11 @@ const (
 	refused
 	connected
 	unreachable
-	// mute: it was connected, and did not say a line in time.
+	// mute means connected, but no line arrived in time.
 	mute
 )
 
-// connect tries a port and returns the first line that it says within patience; none is waited for if that is zero.
+// connect dials a port and waits up to patience for its first line. With zero patience it reads nothing.
 func (p *Prover) connect(ctx context.Context, address string, port uint32, patience time.Duration) (reply, string) {
 	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -56,7 +56,7 @@ func (p *Prover) connect(ctx context.Context, address string, port uint32, patie
 	if patience == 0 || conn.SetReadDeadline(time.Now().Add(patience)) != nil {
 		return connected, ""
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // the agent ends: so does the wait
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	text, err := bufio.NewReaderSize(conn, maxLine).ReadSlice('\n')
 	switch {
@@ -99,7 +99,7 @@ func (p *Prover) ssh(ctx context.Context, address string) verdict {
 	}
 }
 
-// inPlace is found where the kernel has our table and nothing speaks against it.
+// inPlace is the finding when the kernel has the agent's firewall table.
 const inPlace = "policy in place"
 
 // firewall proves the machine's own part: the policy is in place, and the listener that peers must not reach is there.

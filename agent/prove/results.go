@@ -12,11 +12,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// outcomes answers the results of the resources' checks. It waits for them until the set's time is over.
+// outcomes returns the results of the resource checks. It waits for them until the proofs' deadline.
 type outcomes func() (*converge.Run, error)
 
-// checked starts one check for all proofs that need it. Join waits for its end.
-func (p *Prover) checked(ctx context.Context) (run outcomes, join func()) {
+// startCheck starts one resource check that all proofs share. join waits for it to end.
+func (p *Prover) startCheck(ctx context.Context) (run outcomes, join func()) {
 	var r *converge.Run
 	var err error
 	done := make(chan struct{})
@@ -87,7 +87,7 @@ func (p *Prover) os(want *agentv1.OperatingSystem) verdict {
 	if codename := release["VERSION_CODENAME"]; codename != "" {
 		found += " (" + codename + ")"
 	}
-	// Manifests do not specify a kernel, so this proof is informational.
+	// Manifests do not specify a kernel, so its version is only informational.
 	if kernel, err := p.host.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		found += ", Linux " + string(bytes.TrimSpace(kernel))
 	}

@@ -12,8 +12,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// peerFirewall proves that a peer denies what no rule allows and allows what a rule does. The denied port has a listener, which
-// the peer proves itself. Allowed are the agent's own port, where it greets with its id, and one that the pool's rules name.
+// peerFirewall proves that a peer blocks the canary port, whose listener the peer proves itself. It also proves that the peer allows the
+// agent's own port and one port from the pool's rules.
 func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agentv1.Member) verdict {
 	rule, confirm := allowedPort(s), uint32(ConfirmPort)
 	if dropped(s, ConfirmPort) {
@@ -25,10 +25,10 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	port := cmp.Or(rule, confirm)
 	expected := fmt.Sprintf("port %d denied, port %d allowed", CanaryPort, port)
 	to, err := netip.ParseAddr(peer.Address)
-	if err != nil || !mayLeave(s, to, port) {
+	if err != nil || !egressAllows(s, to, port) {
 		return unprovable(expected, "the egress rules of the probing machine block the probe", "allow the pool's machines to reach each other by an egress rule")
 	}
-	// A refusal comes from the peer's kernel behind the firewall: the port is open, only nobody listens.
+	// A refusal comes from behind the firewall, so the port is allowed but has no listener.
 	reached := func(r reply) bool { return r == connected || r == refused }
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -46,7 +46,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		allowed, _ = p.connect(ctx, peer.Address, rule, 0)
 	}
 	if took := time.Since(began); reached(allowed) {
-		// The same kernel, asked at the same time, answers for the other port just as soon if it answers at all.
+		// If the canary port were open, the same kernel would answer for it about as fast.
 		defer time.AfterFunc(max(silenceTurns*took, minSilence)-took, cancel).Stop()
 	}
 	canary := <-denied
@@ -66,7 +66,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	return unprovable(expected, "the machine does not answer", "wait until it is up")
 }
 
-// greeted reaches the agent's own port of a peer. It is mute where another machine's id, or none, is said.
+// greeted probes the agent's own port on a peer. It returns mute if another machine's ID is sent.
 func (p *Prover) greeted(ctx context.Context, peer *agentv1.Member, port uint32) reply {
 	if port == 0 {
 		return silent
@@ -76,12 +76,12 @@ func (p *Prover) greeted(ctx context.Context, peer *agentv1.Member, port uint32)
 		return mute
 	}
 	if r == mute {
-		return connected // it takes connections and says nothing: the agent is busy
+		return connected // The agent is too busy to send its ID.
 	}
 	return r
 }
 
-// allowedPort returns a TCP port that a rule lets this machine reach on its peers, best one that names its pool; 0 if none.
+// allowedPort returns a TCP port that this machine may reach on its peers, or 0. It prefers a rule that names the pool.
 func allowedPort(s *desired.State) uint32 {
 	var anyone uint32
 	for _, r := range s.Pool.GetFirewall().GetRules() {
@@ -122,9 +122,8 @@ func covers(r *agentv1.FirewallRule, port uint32) bool {
 	return slices.ContainsFunc(r.Ports, func(p *agentv1.PortRange) bool { return p.First <= port && port <= p.Last })
 }
 
-// mayLeave reports whether the pool's egress rules let connections out to a TCP port of an address. Those of the proofs always
-// may.
-func mayLeave(s *desired.State, to netip.Addr, port uint32) bool {
+// egressAllows reports whether the pool's egress rules allow a TCP connection. The ports of the proofs are always allowed.
+func egressAllows(s *desired.State, to netip.Addr, port uint32) bool {
 	rules := s.Pool.GetFirewall().GetEgress()
 	return len(rules) == 0 || port == ConfirmPort || port == CanaryPort || slices.ContainsFunc(rules, func(r *agentv1.FirewallRule) bool {
 		member := func(m *agentv1.Member) bool { return m.Address == to.String() }
@@ -141,8 +140,8 @@ func mayLeave(s *desired.State, to netip.Addr, port uint32) bool {
 	})
 }
 
-// egress proves that what no egress rule allows does not leave the machine: it tries a port with a listener at a peer, sshd's,
-// that no rule allows, and one that a rule does. Without a peer the kernel's table speaks for itself.
+// egress proves that a ready peer's SSH port is reachable exactly if an egress rule allows it. Without such a peer, the check of the
+// kernel's table decides.
 func (p *Prover) egress(ctx context.Context, s *desired.State, run outcomes) verdict {
 	v := resources(run, "egress rules", "firewall")
 	if v.state == agentv1.ProofState_PROOF_STATE_FAILED {
@@ -161,7 +160,7 @@ func (p *Prover) egress(ctx context.Context, s *desired.State, run outcomes) ver
 	if err != nil {
 		return v
 	}
-	if mayLeave(s, to, sshPort) {
+	if egressAllows(s, to, sshPort) {
 		if r, _ := p.connect(ctx, peer.Address, sshPort, 0); r != connected {
 			return failed(fmt.Sprintf("port %d of %s reached", sshPort, peer.Name), "no answer", "see nft list chain inet provisionr output on this machine, and the firewall of "+peer.Name)
 		}
@@ -172,7 +171,7 @@ func (p *Prover) egress(ctx context.Context, s *desired.State, run outcomes) ver
 	if r, _ := p.connect(ctx, peer.Address, sshPort, 0); r == connected {
 		return failed(expected, "it was reached", "see nft list table inet provisionr on this machine: "+repairs)
 	}
-	// What fails because the peer is away proves nothing: its echo, which is always allowed, says that it is not.
+	// The failed connection proves nothing if the peer is down. Ping is always allowed, and shows that it is up.
 	if err := p.ping(ctx, to); err != nil {
 		return unprovable(expected, peer.Name+" does not answer a ping either", "wait until it is up")
 	}

@@ -9,8 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// services proves that the pool's services are as desired, and that what is to run does so now: a service may have ended since
-// the last run. One that does its work and ends is up unless it failed.
+// services proves that the pool's services are as desired and still running, since one may have exited after the last run. A one-shot
+// service counts as up unless it failed.
 func (p *Prover) services(ctx context.Context, s *desired.State, run outcomes) verdict {
 	v := resources(run, "services", "service", "daemon")
 	for _, want := range s.Pool.GetServices() {

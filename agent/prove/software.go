@@ -18,21 +18,20 @@ import (
 const (
 	dpkgStatus = "/var/lib/dpkg/status"
 	aptLists   = "/var/lib/apt/lists"
-	// aptAnswer is what apt said against its sources when it was last asked: agent/resource/internal/packager writes it.
+	// aptAnswer holds the errors of the last apt update. agent/resource/internal/packager writes it.
 	aptAnswer = "/var/lib/provisionr-agent/apt-answer"
-	// maxHashed is the size up to which a download is hashed for the proof: larger ones are hashed by their resource when
-	// anything about them changed.
+	// maxHashed is the largest download that the proof hashes. The resource hashes larger ones whenever their metadata changes.
 	maxHashed = 16 << 20
 )
 
-// unpacked is what dpkg's status file says of one package (dpkg-query(1), deb822(5)).
-type unpacked struct {
+// dpkgEntry is a package's entry in dpkg's status file (dpkg-query(1), deb822(5)).
+type dpkgEntry struct {
 	version         string
 	installed, held bool
 }
 
-// packages looks into dpkg's own record for what is installed, in which version, held or not, and into the signed indices
-// of a repository for whether that version is from there. Systems without dpkg are left to the resource.
+// packages checks presence, version and hold in dpkg's database, and the origin in the repository's signed indices. On systems without
+// dpkg, the resource's check decides.
 func (p *Prover) packages(s *desired.State) verdict {
 	wanted := s.Pool.GetPackages()
 	content, err := p.host.ReadFile(dpkgStatus)
@@ -63,12 +62,12 @@ func (p *Prover) packages(s *desired.State) verdict {
 	return mismatch(expected, wrong, repairs)
 }
 
-// stanzas reads dpkg's status file: the packages, and the names that installed ones stand for.
-func stanzas(content []byte) (map[string]unpacked, map[string]bool) {
-	found, provided := make(map[string]unpacked), make(map[string]bool)
+// stanzas parses dpkg's status file into packages and the virtual names that installed ones provide.
+func stanzas(content []byte) (map[string]dpkgEntry, map[string]bool) {
+	found, provided := make(map[string]dpkgEntry), make(map[string]bool)
 	for stanza := range bytes.SplitSeq(content, []byte("\n\n")) {
 		var name, provides string
-		var p unpacked
+		var p dpkgEntry
 		for line := range bytes.Lines(stanza) {
 			key, value, ok := bytes.Cut(line, []byte(": "))
 			if !ok || line[0] == ' ' {
@@ -101,8 +100,7 @@ func stanzas(content []byte) (map[string]unpacked, map[string]bool) {
 	return found, provided
 }
 
-// isFrom looks for a version in the indices that apt has fetched, and verified, from a repository. Nothing is known where
-// they are not kept, or compressed.
+// isFrom looks for a version in the verified indices of a repository. known is false if they are missing or compressed.
 func (p *Prover) isFrom(s *desired.State, w *agentv1.Package, version string) (from, known bool) {
 	at := slices.IndexFunc(s.Pool.GetRepositories(), func(r *agentv1.Repository) bool { return r.Name == w.Repository })
 	if at < 0 {
@@ -124,7 +122,7 @@ func (p *Prover) isFrom(s *desired.State, w *agentv1.Package, version string) (f
 	return false, known
 }
 
-// lists are the files of a repository in apt's folder of lists: the address, without its scheme and user, with _ for each slash.
+// lists returns a repository's files in apt's lists directory. Their names start with the URI, without scheme and user.
 func (p *Prover) lists(r *agentv1.Repository, endings ...string) []string {
 	root, err := p.host.Open()
 	if err != nil {
@@ -152,7 +150,7 @@ func (p *Prover) lists(r *agentv1.Repository, endings ...string) []string {
 	return names
 }
 
-// listName writes an address as apt names files after it.
+// listName escapes a URI as apt does in file names.
 var listName = strings.NewReplacer("/", "_", "_", "%5f", "~", "%7e")
 
 // repositories reports the result of apt's last update of all sources. It also checks that apt kept each repository's lists, which
@@ -194,15 +192,15 @@ func (p *Prover) downloads(wanted []*agentv1.Download) verdict {
 	defer root.Close()
 	var wrong []string
 	for _, d := range wanted {
-		place := p.host.Resolve(d.Path) // packages put links to directories in the way
+		place := p.host.Resolve(d.Path) // A parent directory may be a package's symbolic link.
 		info, err := root.Lstat(strings.TrimPrefix(place, "/"))
 		switch {
 		case err != nil:
 			wrong = append(wrong, d.Path+" is missing")
 		case d.Extract && !info.IsDir():
-			wrong = append(wrong, d.Path+" is no directory")
+			wrong = append(wrong, d.Path+" is not a directory")
 		case !d.Extract && !info.Mode().IsRegular():
-			wrong = append(wrong, d.Path+" is no file")
+			wrong = append(wrong, d.Path+" is not a regular file")
 		case !d.Extract && info.Size() <= maxHashed:
 			content, err := p.host.ReadFile(d.Path)
 			sum := desired.DigestOf(d).NewHash()
@@ -215,7 +213,7 @@ func (p *Prover) downloads(wanted []*agentv1.Download) verdict {
 	return mismatch("downloads as desired", wrong, repairs)
 }
 
-// files compares what is given word for word, and the kind of everything else. Texts of secrets are not looked at.
+// files compares literal content and link targets, and only the file type of everything else. It does not read secrets.
 func (p *Prover) files(s *desired.State) verdict {
 	root, err := p.host.Open()
 	if err != nil || len(s.Pool.GetFiles()) == 0 {
@@ -247,7 +245,7 @@ func (p *Prover) files(s *desired.State) verdict {
 			}
 		case *agentv1.File_Directory:
 			if !info.IsDir() {
-				wrong = append(wrong, f.Path+" is no directory")
+				wrong = append(wrong, f.Path+" is not a directory")
 			}
 		case *agentv1.File_Content:
 			if content, err := p.host.ReadFile(f.Path); err != nil || !info.Mode().IsRegular() || !bytes.Equal(content, source.Content) {
@@ -255,14 +253,14 @@ func (p *Prover) files(s *desired.State) verdict {
 			}
 		default:
 			if !info.Mode().IsRegular() {
-				wrong = append(wrong, f.Path+" is no file")
+				wrong = append(wrong, f.Path+" is not a regular file")
 			}
 		}
 	}
 	return mismatch("files as desired", wrong, repairs)
 }
 
-// users looks into the databases of accounts, and at the keys as sshd would read them.
+// users checks /etc/passwd, /etc/group and each account's authorized keys.
 func (p *Prover) users(s *desired.State) verdict {
 	if len(s.Pool.GetUsers())+len(s.Pool.GetGroups()) == 0 {
 		return nothing
@@ -327,7 +325,7 @@ func (p *Prover) database(name string) (map[string][]string, error) {
 	return lines, nil
 }
 
-// keySet is the keys of authorized_keys(5), each cut down to the line without space around it.
+// keySet returns the trimmed lines of authorized_keys(5), without comments and blank lines.
 func keySet(lines []string) map[string]bool {
 	set := make(map[string]bool)
 	for _, line := range lines {

@@ -22,14 +22,14 @@ const Dir = "/var/lib/provisionr-agent/secrets"
 // Fetch asks a server for values; they come in the order of the references.
 type Fetch func(ctx context.Context, refs []*agentv1.SecretRef) ([][]byte, error)
 
-// Store is the values of a host. Safe for several goroutines.
+// Store holds a host's secret values. It is safe for concurrent use.
 type Store struct {
 	host  *host.Host
 	fetch Fetch
 	mu    sync.Mutex
 }
 
-// New returns the store of a host. A nil fetch has what is there only.
+// New returns the store of a host. With a nil fetch, only stored values are available.
 func New(h *host.Host, fetch Fetch) *Store { return &Store{host: h, fetch: fetch} }
 
 // For returns the values that a desired state refers to.
@@ -50,21 +50,20 @@ type referred struct {
 	refs map[string]*agentv1.SecretRef
 }
 
-// Look returns the values that a desired state refers to which is not the machine's: those that are fetched for it are not
-// written to the disk.
+// Look is like For, for previewing a state that is not the machine's own. Fetched values are not written to disk.
 func (s *Store) Look(d *desired.State) desired.Secrets {
-	return &look{referred: s.referred(d), fetched: make(map[string][]byte)}
+	return &preview{referred: s.referred(d), fetched: make(map[string][]byte)}
 }
 
-// look is what is looked at and not kept.
-type look struct {
+// preview keeps fetched values in memory only.
+type preview struct {
 	referred
 	mu      sync.Mutex
 	fetched map[string][]byte
 }
 
 // Secret implements desired.Secrets.
-func (l *look) Secret(ctx context.Context, name string) ([]byte, error) {
+func (l *preview) Secret(ctx context.Context, name string) ([]byte, error) {
 	ref := l.refs[name]
 	if ref == nil {
 		return nil, unreferred(name)
@@ -172,7 +171,7 @@ func (s *Store) Prune(d *desired.State) error {
 	return errors.Join(failed...)
 }
 
-// file is where a value is kept. A name is escaped so far that it stays in the directory.
+// file returns the path of a value. The name is escaped so that it cannot leave the directory.
 func file(ref *agentv1.SecretRef) string {
 	name := strings.NewReplacer("%", "%25", string(os.PathSeparator), "%2f").Replace(ref.GetName())
 	return path.Join(Dir, "s-"+name+"."+strconv.FormatUint(ref.GetRevision(), 10))

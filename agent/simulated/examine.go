@@ -8,8 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// examine answers checks as a pool in good health does: what is to hold on one machine holds on the first, which is also the
-// last to be interrupted.
+// examine answers checks like a healthy pool. A check for exactly one machine passes on the first, which is also interrupted last.
 func examine(_ context.Context, s *desired.State, e *agentv1.Examine) (*agentv1.Examination, error) {
 	members := s.Members[s.Machine.GetPool()]
 	at := slices.IndexFunc(members, func(m *agentv1.Member) bool { return m.GetMachineId() != "" })

@@ -19,7 +19,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// memory is what of a machine is not in its directory: by resource, the fingerprint of what was applied last.
+// memory holds the simulated part of a machine: the fingerprint that each resource last applied.
 type memory struct {
 	host *host.Host
 
@@ -27,7 +27,7 @@ type memory struct {
 	done map[string][sha256.Size]byte
 }
 
-// resources are those of a real machine, of which only the ones that write files do what they do there.
+// resources returns a real machine's resources, with all except files and hosts replaced by in-memory ones.
 func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 	list := agent.Resources(s, h)
 	for n, r := range list {
@@ -44,7 +44,7 @@ func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 	return list
 }
 
-// fingerprint changes when that part of the desired state does which resources of the kind are made from.
+// fingerprint hashes the part of the desired state that a resource kind depends on.
 func fingerprint(kind string, s *desired.State) [sha256.Size]byte {
 	part := &agentv1.PoolComponent{}
 	switch kind {
@@ -81,7 +81,7 @@ func fingerprint(kind string, s *desired.State) [sha256.Size]byte {
 	case "service":
 		part.Services = s.Pool.GetServices()
 	}
-	// What cannot be encoded could not have been decoded.
+	// A message that was decoded can be encoded.
 	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(part)
 	return sha256.Sum256(data)
 }
@@ -120,8 +120,8 @@ func (r *remembered) Apply(context.Context) error {
 	return nil
 }
 
-// accounts writes the databases of accounts, with those that packages and users of the pool bring, and the directories that
-// packages bring for its files. All accounts have the numbers of this process, which may not be root.
+// accounts writes /etc/passwd and /etc/group, and creates the parent directories of the pool's files, as packages and users would. All
+// accounts get the IDs of this process, which need not be root.
 func accounts(h *host.Host, s *desired.State) error {
 	names := []string{"root"}
 	for _, u := range s.Pool.GetUsers() {

@@ -11,13 +11,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Prover answers the questions of package prove: from the last run where they rest on convergence, else as the simulation
-// has it.
+// Prover simulates package prove. Proofs that depend on convergence use the last run, and the others always hold.
 type Prover struct {
 	last func(context.Context) (*converge.Run, error)
 }
 
-// NewProver returns a prover that asks for the last run. Nil: there is none.
+// NewProver returns a prover that gets the last run from last. Nil means that there is none.
 func NewProver(last func(context.Context) (*converge.Run, error)) *Prover {
 	if last == nil {
 		last = func(context.Context) (*converge.Run, error) { return nil, nil }
@@ -25,14 +24,13 @@ func NewProver(last func(context.Context) (*converge.Run, error)) *Prover {
 	return &Prover{last}
 }
 
-// question is a proof of a machine about itself. Kinds are those of the resources that it rests on; none where it would need a
-// network.
+// question is a machine's proof about itself, with the resource kinds that it depends on. It has none if it is only simulated.
 type question struct {
 	assumption string
 	kinds      []string
 }
 
-// questions are those of a pool, in the order of package prove.
+// questions returns a pool's proofs in the order of package prove.
 func questions(s *desired.State) []question {
 	pool, list := s.Pool, []question{
 		{"os", nil}, {"packages", []string{"repository", "package"}}, {"files", []string{"file"}}, {"users", []string{"user", "group"}},

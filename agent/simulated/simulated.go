@@ -28,11 +28,11 @@ const maxUserData = 1 << 20
 type Machine struct {
 	// UserData as the provider was given it: the #cloud-config that package cloudinit renders. Required.
 	UserData []byte
-	// Dir is where the machine's directory is made; it is removed at the end. Default: that of temporary files.
+	// Dir is the parent of the machine's directory, which is removed at the end. Default: os.TempDir.
 	Dir string
-	// Version of the agent that it says it has.
+	// Version is the agent version to report.
 	Version string
-	// Logger of its agent. Default: none, as a thousand of them say much.
+	// Logger is the agent's logger. Default: discard.
 	Logger *slog.Logger
 	// Supervise runs agents on the machine until ctx ends. Tests use it to replace parts and to restart the agent.
 	// Default: [RunAgent].
@@ -84,7 +84,7 @@ func RunAgent(ctx context.Context, c agent.Config) error {
 	return a.Run(ctx)
 }
 
-// bootstrapOf returns the agent's bootstrap file from the user-data. Errors hold none of it: there is a token in it.
+// bootstrapOf extracts the agent's bootstrap file from user-data. Errors do not quote it, because it contains a token.
 func bootstrapOf(userData []byte) ([]byte, error) {
 	var config struct {
 		Files []struct {
@@ -94,7 +94,7 @@ func bootstrapOf(userData []byte) ([]byte, error) {
 	}
 	const header = "#cloud-config\n"
 	if len(userData) > maxUserData || !bytes.HasPrefix(userData, []byte(header)) || yaml.Unmarshal(userData, &config) != nil {
-		return nil, errs.New(errs.Invalid, "cannot boot a simulated machine: its user-data is no cloud-config")
+		return nil, errs.New(errs.Invalid, "cannot boot a simulated machine: its user-data is not a cloud-config")
 	}
 	for _, f := range config.Files {
 		if f.Path == cloudinit.BootstrapPath {
@@ -104,7 +104,7 @@ func bootstrapOf(userData []byte) ([]byte, error) {
 	return nil, errs.New(errs.Invalid, "cannot boot a simulated machine: its user-data has no %s", cloudinit.BootstrapPath)
 }
 
-// install makes what cloud-init and the distribution leave of a first boot.
+// install creates the files that exist after a first boot.
 func install(h *host.Host, bootstrap []byte) error {
 	for _, dir := range []string{filepath.Dir(cloudinit.BootstrapPath), "/run", "/var/lib", "/proc/sys/kernel/random"} {
 		if err := h.MkdirAll(dir, 0o755); err != nil {
@@ -127,7 +127,7 @@ func install(h *host.Host, bootstrap []byte) error {
 	return accounts(h, &desired.State{})
 }
 
-// write writes a file of the machine as it came with it: nobody asks that it outlives a crash, so that nothing is synced.
+// write writes a file without syncing it, since it need not survive a crash.
 func write(h *host.Host, path, content string, mode os.FileMode) error {
 	root, err := h.Open()
 	if err != nil {
@@ -140,23 +140,23 @@ func write(h *host.Host, path, content string, mode os.FileMode) error {
 // none is a machine without programs and without systemd.
 type none struct{}
 
-func nothing(what string) error {
+func unsupported(what string) error {
 	return errs.New(errs.Unsupported, "cannot %s: the machine is simulated", what)
 }
 
 func (none) Run(context.Context, host.Command) (host.Result, error) {
-	return host.Result{}, nothing("run a command")
+	return host.Result{}, unsupported("run a command")
 }
 func (none) Unit(context.Context, string) (host.Unit, error) {
-	return host.Unit{}, nothing("ask for a unit")
+	return host.Unit{}, unsupported("ask for a unit")
 }
 func (none) Prefetch(...string)                            {}
-func (none) Start(context.Context, string) error           { return nothing("start a unit") }
-func (none) Stop(context.Context, string) error            { return nothing("stop a unit") }
-func (none) Restart(context.Context, string) error         { return nothing("restart a unit") }
-func (none) ReloadOrRestart(context.Context, string) error { return nothing("reload a unit") }
-func (none) Enable(context.Context, string) error          { return nothing("enable a unit") }
-func (none) Disable(context.Context, string) error         { return nothing("disable a unit") }
-func (none) Mask(context.Context, string) error            { return nothing("mask a unit") }
-func (none) Unmask(context.Context, string) error          { return nothing("unmask a unit") }
-func (none) DaemonReload(context.Context) error            { return nothing("reload systemd") }
+func (none) Start(context.Context, string) error           { return unsupported("start a unit") }
+func (none) Stop(context.Context, string) error            { return unsupported("stop a unit") }
+func (none) Restart(context.Context, string) error         { return unsupported("restart a unit") }
+func (none) ReloadOrRestart(context.Context, string) error { return unsupported("reload a unit") }
+func (none) Enable(context.Context, string) error          { return unsupported("enable a unit") }
+func (none) Disable(context.Context, string) error         { return unsupported("disable a unit") }
+func (none) Mask(context.Context, string) error            { return unsupported("mask a unit") }
+func (none) Unmask(context.Context, string) error          { return unsupported("unmask a unit") }
+func (none) DaemonReload(context.Context) error            { return unsupported("reload systemd") }

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	maxRemembered = 1024
-	maxEntry      = 4096
+	maxCached = 1024
+	maxEntry  = 4096
 )
 
-// cache remembers the newest answers of servers; the least recently used goes when it is full.
+// cache is an LRU cache of the servers' latest answers.
 type cache struct {
 	mu      sync.Mutex
 	entries map[string]*list.Element
@@ -48,7 +48,7 @@ func (c *cache) put(key string, answer []byte) {
 		c.order.MoveToFront(e)
 		return
 	}
-	if c.order.Len() >= maxRemembered {
+	if c.order.Len() >= maxCached {
 		oldest := c.order.Back()
 		delete(c.entries, oldest.Value.(entry).key)
 		c.order.Remove(oldest)
@@ -56,8 +56,7 @@ func (c *cache) put(key string, answer []byte) {
 	c.entries[key] = c.order.PushFront(entry{key, answer})
 }
 
-// withoutOptions returns a well-formed answer without the options of the OPT record that ends it (RFC 6891); nil where one
-// stands elsewhere.
+// withoutOptions strips the options from a well-formed answer's OPT record (RFC 6891). It returns nil if that is not the last record.
 func withoutOptions(answer []byte) []byte {
 	const opt = 41
 	off := headerSize

@@ -14,16 +14,15 @@ import (
 const headerSize = 12
 
 const (
-	// restDown is for how long remembered answers are given at once after no server answered.
-	restDown = 5 * time.Second
+	// holdDown is how long cached answers are served without trying the servers, after none of them answered.
+	holdDown = 5 * time.Second
 	// maxServers bounds how many servers are tried for one question, and so how long it takes.
 	maxServers = 5
 	// maxAlike is how many queries with one question may be in flight.
 	maxAlike = 16
-	// maxUpstream is how many queries may wait for upstreams. It leaves room for those about the cluster's names among the
-	// 256 of [dnsserver.Config.MaxFallback].
+	// maxUpstream bounds the queries that wait for upstreams. The rest of [dnsserver.Config.MaxFallback], 256, is left for cluster names.
 	maxUpstream = 192
-	// staleTTL is the TTL of remembered answers, in seconds (RFC 8767 section 5).
+	// staleTTL is the TTL of cached answers, in seconds (RFC 8767 section 5).
 	staleTTL = 30
 )
 
@@ -33,7 +32,7 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 	if key == "" {
 		return zone.Failure(nil, query, zone.FormatError)
 	}
-	w := s.world.Load()
+	w := s.snapshot.Load()
 	if w.set.Covers(query) {
 		return s.askServers(ctx, w.servers, query, key, question, tcp)
 	}
@@ -52,10 +51,10 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 	return readdress(answer, query, question)
 }
 
-// askServers asks the cluster's servers, and falls back on what they once answered.
+// askServers queries the cluster's servers, and falls back to the cache.
 func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query []byte, key string, question int, tcp bool) []byte {
 	if time.Now().UnixNano() < s.down.Load() {
-		if answer := s.remembered(query, key, question, tcp); answer != nil {
+		if answer := s.cachedAnswer(query, key, question, tcp); answer != nil {
 			return answer
 		}
 	}
@@ -66,10 +65,10 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 		s.stale.put(key, answer)
 		return readdress(answer, query, question)
 	case answer == nil && asked && ctx.Err() == nil:
-		s.down.Store(time.Now().Add(restDown).UnixNano())
+		s.down.Store(time.Now().Add(holdDown).UnixNano())
 	}
-	if remembered := s.remembered(query, key, question, tcp); remembered != nil {
-		return remembered
+	if cached := s.cachedAnswer(query, key, question, tcp); cached != nil {
+		return cached
 	}
 	if answer != nil {
 		return readdress(answer, query, question)
@@ -77,9 +76,9 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 	return zone.Failure(nil, query, zone.ServerFailure)
 }
 
-// remembered answers with what the servers once answered, or returns nil. What was remembered may have come over TCP, or
-// for another client: where it is larger than this one takes over UDP, it is to be asked for over TCP.
-func (s *Stub) remembered(query []byte, key string, question int, tcp bool) []byte {
+// cachedAnswer returns the servers' last answer, or nil. It may have been fetched over TCP or for another client, so it is truncated if it
+// exceeds this client's UDP size.
+func (s *Stub) cachedAnswer(query []byte, key string, question int, tcp bool) []byte {
 	answer := s.stale.get(key)
 	if answer == nil {
 		return nil
@@ -91,8 +90,7 @@ func (s *Stub) remembered(query []byte, key string, question int, tcp bool) []by
 	return readdress(answer, query, question)
 }
 
-// queryInOrder asks servers one after the other, each for so long, until one has a conclusive answer. Else it returns the last answer,
-// or nil.
+// queryInOrder tries the servers in turn, each with the timeout. It returns the first conclusive answer, or else the last one, or nil.
 func queryInOrder(ctx context.Context, servers []netip.AddrPort, query []byte, tcp bool, timeout time.Duration) (last []byte) {
 	network := "udp"
 	if tcp {
@@ -121,7 +119,7 @@ func conclusive(answer []byte) bool {
 	return code == zone.Success || code == zone.NameError
 }
 
-// readdress copies an answer to one query for another with the same question: its id and its spelling of the name.
+// readdress returns a copy of an answer with another query's ID and spelling of the name.
 func readdress(answer, query []byte, question int) []byte {
 	out := slices.Clone(answer)
 	copy(out, query[:2])
@@ -141,8 +139,8 @@ type call struct {
 	answer []byte
 }
 
-// do returns what ask returns, to all who ask alike meanwhile. Where too many ask nearly alike, nobody is asked: a question
-// that comes back through another resolver ends here. The key is that of [zone.Key].
+// do calls ask once for identical concurrent queries. If too many queries with the same question are in flight, it returns without asking,
+// which breaks forwarding loops. key comes from [zone.Key].
 func (c *calls) do(query []byte, key string, tcp bool, ask func() []byte) (answer []byte, asked bool) {
 	alike, name := string(query[2:]), key[:len(key)-1]
 	if tcp {

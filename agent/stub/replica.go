@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// replicaTTL is the TTL of what the stub answers itself, in seconds: asking again costs nothing.
+// replicaTTL is the TTL of local answers, in seconds. It is short because they are cheap.
 const replicaTTL = 5
 
 // replica builds a partial zone for each zone of the cluster from the names in the desired state.
@@ -24,7 +24,7 @@ func replica(state *desired.State) ([]*zone.Zone, error) {
 	add := func(r zone.Record) {
 		c := configs[originOf(configs, r.Name)]
 		if c == nil && r.Type == zone.TypePTR {
-			// The range is part of somebody else's reverse zone (RFC 2317): of that, only this name is ours.
+			// The reverse zone belongs to somebody else (RFC 2317), so serve only this name.
 			c = &zone.Config{Origin: r.Name, TTL: replicaTTL, Partial: true}
 			configs[r.Name] = c
 		}
@@ -32,7 +32,7 @@ func replica(state *desired.State) ([]*zone.Zone, error) {
 			c.Records = append(c.Records, r)
 		}
 	}
-	// Pools in order, so that an address that two members seem to have always points to the same one.
+	// Sort the pools, so that an address that two members claim always gets the same PTR target.
 	pointers := map[netip.Addr]bool{}
 	for _, pool := range slices.Sorted(maps.Keys(state.Members)) {
 		for _, m := range state.Members[pool] {
@@ -75,7 +75,7 @@ func replica(state *desired.State) ([]*zone.Zone, error) {
 	return zones, nil
 }
 
-// addresses returns those of a member, each once.
+// addresses returns a member's distinct addresses.
 func addresses(m *agentv1.Member) []netip.Addr {
 	var addrs []netip.Addr
 	for _, text := range slices.Concat([]string{m.GetAddress()}, m.GetFurtherAddresses()) {
@@ -86,7 +86,7 @@ func addresses(m *agentv1.Member) []netip.Addr {
 	return addrs
 }
 
-// readyOf returns the ready ones of a pool's members in order of rank, as the servers have them.
+// readyOf returns the ready members, ranked as on the servers.
 func readyOf(members []*agentv1.Member) []*agentv1.Member {
 	ready := slices.DeleteFunc(slices.Clone(members), func(m *agentv1.Member) bool { return !m.GetReady() })
 	slices.SortFunc(ready, func(a, b *agentv1.Member) int {
@@ -95,8 +95,7 @@ func readyOf(members []*agentv1.Member) []*agentv1.Member {
 	return ready
 }
 
-// aliases returns the names that the ready members of a pool share. Those beside the pool's own name are known for the
-// machine's own pool only; the servers know the others.
+// aliases returns a pool's shared names. The desired state has only the aliases of the machine's own pool; others are forwarded.
 func aliases(state *desired.State, pool string, ready []*agentv1.Member) []string {
 	if len(ready) == 0 {
 		return nil

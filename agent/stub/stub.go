@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// defaultAddr is where programs on the machine ask.
 var defaultAddr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 62}), 53)
 
 // Config of a Stub.
@@ -36,11 +35,11 @@ type Config struct {
 
 // Stub answers DNS queries of the machine.
 type Stub struct {
-	cfg   Config
-	world atomic.Pointer[world]
-	stale cache
-	calls calls
-	// down is when, in nanoseconds since 1970, servers that did not answer are worth waiting for again.
+	cfg      Config
+	snapshot atomic.Pointer[snapshot]
+	stale    cache
+	calls    calls
+	// down is the end of the hold-down period, in Unix nanoseconds.
 	down atomic.Int64
 	// upstream is how many queries wait for upstreams.
 	upstream atomic.Int64
@@ -49,8 +48,8 @@ type Stub struct {
 	server *dnsserver.Server
 }
 
-// world is what one desired state makes of names. It is immutable.
-type world struct {
+// snapshot holds the zones and servers of one desired state. It is immutable.
+type snapshot struct {
 	set     *zone.Set
 	servers []netip.AddrPort
 }
@@ -69,11 +68,11 @@ func New(cfg Config) (*Stub, error) {
 	cfg.ServerTimeout = cmp.Or(cfg.ServerTimeout, time.Second)
 	cfg.UpstreamTimeout = cmp.Or(cfg.UpstreamTimeout, 3*time.Second)
 	s := &Stub{cfg: cfg, stale: newCache(), calls: calls{running: map[string]*call{}, questions: map[string]int{}}}
-	s.world.Store(&world{})
+	s.snapshot.Store(&snapshot{})
 	return s, nil
 }
 
-// Set replaces what is answered, at once and as a whole. After an error all is as before.
+// Set atomically replaces the stub's names and servers. An error leaves them unchanged.
 func (s *Stub) Set(state *desired.State) error {
 	zones, err := replica(state)
 	if err != nil {
@@ -83,7 +82,7 @@ func (s *Stub) Set(state *desired.State) error {
 	if err != nil {
 		return err
 	}
-	w := &world{set: set}
+	w := &snapshot{set: set}
 	for _, text := range state.Machine.GetDnsServers() {
 		// A server that is given by name could only be found through this stub.
 		if addr, err := netip.ParseAddrPort(text); err == nil && addr != s.cfg.Addr {
@@ -92,7 +91,7 @@ func (s *Stub) Set(state *desired.State) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.world.Store(w)
+	s.snapshot.Store(w)
 	s.down.Store(0)
 	if s.server != nil {
 		return s.server.Set(zones)
@@ -109,7 +108,7 @@ func (s *Stub) Run(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	err = server.Set(s.world.Load().set.Zones())
+	err = server.Set(s.snapshot.Load().set.Zones())
 	s.server = server
 	s.mu.Unlock()
 	defer func() {
@@ -123,8 +122,7 @@ func (s *Stub) Run(ctx context.Context) error {
 	return server.Run(ctx)
 }
 
-// ParseUpstreams reads a list of addresses, one a line, each with or without a port (53). Lines that are none, and the
-// stub's own address, are passed over.
+// ParseUpstreams parses one address per line, with an optional port (default 53). It skips invalid lines and the stub's own address.
 func ParseUpstreams(text string) []netip.AddrPort {
 	var upstreams []netip.AddrPort
 	for line := range strings.Lines(text) {

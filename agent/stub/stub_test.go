@@ -351,10 +351,10 @@ func TestCacheIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	answer := zone.Failure(nil, query, zone.NameError)
-	for i := range maxRemembered + 10 {
+	for i := range maxCached + 10 {
 		c.put(fmt.Sprint(i), answer)
 	}
-	if len(c.entries) != maxRemembered || c.order.Len() != maxRemembered || c.get("0") != nil || c.get(fmt.Sprint(maxRemembered)) == nil {
+	if len(c.entries) != maxCached || c.order.Len() != maxCached || c.get("0") != nil || c.get(fmt.Sprint(maxCached)) == nil {
 		t.Errorf("%d entries", len(c.entries))
 	}
 	c.put("large", slices.Concat(answer, make([]byte, maxEntry)))

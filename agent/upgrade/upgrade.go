@@ -21,7 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Where things are, below the host's root.
+// Paths are relative to the host's root.
 const (
 	Program    = programs.Dir + "/" + name
 	dir        = "/var/lib/provisionr-agent"
@@ -36,13 +36,14 @@ const (
 )
 
 const (
-	// Watchdog is the unit, without ending, that takes an upgrade back, after watchdogAfter: a join with back-off fits in.
+	// Watchdog is the systemd unit, without suffix, that rolls an upgrade back after watchdogAfter. That allows for connecting with
+	// back-off.
 	Watchdog      = "provisionr-upgrade-undo"
 	watchdogAfter = 2 * time.Minute
 	tryTimeout    = 20 * time.Second
 )
 
-// Timers run a command later, whatever becomes of this process.
+// Timers run a command later, even if this process has died.
 type Timers interface {
 	Arm(ctx context.Context, name string, after time.Duration, command []string) error
 	Disarm(ctx context.Context, name string) error
@@ -53,14 +54,14 @@ type Config struct {
 	Host     *host.Host
 	Programs *programs.Store
 	Timers   Timers
-	// Running is the base name of this process's program. Empty where it is not known: it is what the link leads to then.
+	// Running is the base name of this process's binary. Default: the link's target.
 	Running string
 	// BootID changes with each boot of the machine.
 	BootID string
 	Logger *slog.Logger
 }
 
-// Upgrader replaces this agent. Its methods are safe for several goroutines.
+// Upgrader replaces this agent. It is safe for concurrent use.
 type Upgrader struct {
 	Config
 	// preparing is held while an upgrade is prepared.
@@ -116,7 +117,7 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 	}
 	return func(ctx context.Context) error {
 		u.Logger.Info("starting another version of the agent", "version", version, "program", r.To)
-		err := move(u.Host, r.To)
+		err := relink(u.Host, r.To)
 		if err == nil {
 			err = u.Host.Units.Restart(ctx, unit)
 		}
@@ -131,11 +132,11 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 // arm sets up both ways to roll back: the watchdog, and the old program when the unit starts after a reboot.
 func (u *Upgrader) arm(ctx context.Context, r *record) error {
 	old := path.Join(programs.Dir, r.From)
-	look := "# Written by provisionr-agent while it is upgraded.\n[Service]\nExecStartPre=-" + old + " undo boot\n"
+	dropIn := "# Written by provisionr-agent while it is upgraded.\n[Service]\nExecStartPre=-" + old + " undo boot\n"
 	if err := u.Host.MkdirAll(path.Dir(bootPath), 0o755); err != nil {
 		return err
 	}
-	if err := u.Host.WriteFile(bootPath, []byte(look), host.Attributes{Mode: 0o644}); err != nil {
+	if err := u.Host.WriteFile(bootPath, []byte(dropIn), host.Attributes{Mode: 0o644}); err != nil {
 		return err
 	}
 	if err := u.Host.Units.DaemonReload(ctx); err != nil {
@@ -147,13 +148,13 @@ func (u *Upgrader) arm(ctx context.Context, r *record) error {
 	return u.Timers.Arm(ctx, Watchdog, watchdogAfter, []string{old, "undo", "upgrade"})
 }
 
-// disarm is the end of an upgrade whose record is removed: what is left of it finds nothing to do.
+// disarm removes the watchdog and the drop-in. Both are harmless once the upgrade's record is gone.
 func (u *Upgrader) disarm(ctx context.Context) error {
 	return errors.Join(u.Timers.Disarm(ctx, Watchdog), u.Host.Remove(bootPath), u.Host.Units.DaemonReload(ctx))
 }
 
-// current returns the base name of the program that the unit runs. A plain file, as the bootstrap leaves it, is first given
-// its own name beside.
+// current returns the base name of the binary that the unit runs. If that is still the plain file from the bootstrap, it first creates a
+// hard link named by its hash.
 func (u *Upgrader) current() (string, error) {
 	at := filepath.Join(u.Host.Root, Program)
 	if target, err := os.Readlink(at); err == nil {
@@ -170,7 +171,7 @@ func (u *Upgrader) current() (string, error) {
 	return path.Base(own), nil
 }
 
-// testProgram runs the program: one for another machine, or that is no agent, ends here.
+// testProgram rejects a binary that does not run on this machine or reports another version.
 func (u *Upgrader) testProgram(ctx context.Context, program, version string) error {
 	r, err := u.Host.Commands.Run(ctx, host.Command{Path: filepath.Join(u.Host.Root, program), Args: []string{"--version"}, Timeout: tryTimeout})
 	if err == nil && r.Exit != 0 {
@@ -185,7 +186,7 @@ func (u *Upgrader) testProgram(ctx context.Context, program, version string) err
 	return nil
 }
 
-// Connected is called when a session began: an upgrade that led here is done.
+// Connected completes the upgrade to this binary, if there is one. Call it when a session begins.
 func (u *Upgrader) Connected(ctx context.Context) error {
 	release, err := u.Host.Lock(lockPath)
 	if err != nil {
@@ -209,8 +210,8 @@ func (u *Upgrader) Connected(ctx context.Context) error {
 	return u.Programs.Prune(name, r.From, r.To)
 }
 
-// Left returns how long an upgrade that is under way still has, and whether there is one. A watchdog may be gone: it is for the
-// agent then to call Undo.
+// Left returns the time until a pending upgrade must be rolled back, and whether there is one. The agent must then call Undo itself, in
+// case the watchdog is gone.
 func (u *Upgrader) Left() (time.Duration, bool) {
 	r, err := u.read(recordPath)
 	if r == nil || err != nil {
@@ -230,26 +231,26 @@ func (u *Upgrader) Failed() (why string, at time.Time) {
 // ClearFailed clears the result of Failed.
 func (u *Upgrader) ClearFailed() error { return u.Host.Remove(failedPath) }
 
-// Undo takes an upgrade back that has not ended, and starts the old program. It reports whether there was one. It is what the
-// watchdog calls, in a process of the old program.
+// Undo rolls a pending upgrade back, starts the old binary, and reports whether there was one. The watchdog calls it in a process of the
+// old binary.
 func Undo(ctx context.Context, h *host.Host, why string) (bool, error) {
-	was, err := takeBack(h, why, func(*record) bool { return true })
+	was, err := rollBack(h, why, func(*record) bool { return true })
 	if !was {
 		return false, err
 	}
-	// Whatever could not be written, as on a full disk: the old program is to run.
+	// Start the old binary even if the records could not be written, for example on a full disk.
 	return true, errors.Join(err, h.Units.DaemonReload(ctx), h.Units.Restart(ctx, unit))
 }
 
-// Booted takes an upgrade back that a boot has cut short. The old program calls it before the unit's own is started.
+// Booted rolls back an upgrade that a reboot interrupted. The old binary calls it before the unit's main process starts.
 func Booted(h *host.Host, bootID string) (bool, error) {
-	return takeBack(h, "the machine was booted before it had a session with a server", func(r *record) bool {
+	return rollBack(h, "the machine was booted before it had a session with a server", func(r *record) bool {
 		return r.BootID != "" && bootID != "" && r.BootID != bootID
 	})
 }
 
-// takeBack points the link at the old program again if an upgrade in progress must be rolled back.
-func takeBack(h *host.Host, why string, wanted func(*record) bool) (bool, error) {
+// rollBack points the link at the old binary again if there is a pending upgrade that wanted selects.
+func rollBack(h *host.Host, why string, wanted func(*record) bool) (bool, error) {
 	release, err := h.Lock(lockPath)
 	if err != nil {
 		return false, err
@@ -260,15 +261,15 @@ func takeBack(h *host.Host, why string, wanted func(*record) bool) (bool, error)
 	if r == nil || err != nil || !wanted(r) {
 		return false, err
 	}
-	if err := move(h, r.From); err != nil {
+	if err := relink(h, r.From); err != nil {
 		return false, fmt.Errorf("cannot roll back the upgrade: %w", err)
 	}
 	r.Why = why
 	return true, errors.Join(u.write(failedPath, r), h.Remove(recordPath), h.Remove(bootPath))
 }
 
-// move makes the link lead to a program beside it.
-func move(h *host.Host, to string) error {
+// relink atomically points the link at a binary in the same directory.
+func relink(h *host.Host, to string) error {
 	if hash, ok := strings.CutPrefix(to, name+"-"); !ok || len(hash) == 0 || strings.ContainsRune(to, '/') {
 		return fmt.Errorf("cannot run %q: not a program of ours", to)
 	} else if _, err := hex.DecodeString(hash); err != nil {
