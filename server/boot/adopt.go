@@ -6,14 +6,14 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// TokenHeader has the join token of the machine whose script is asked for. Unlike a path, a header is logged by nobody.
+// TokenHeader carries the join token in a request for an adoption script. Unlike a path, a header does not end up in access logs.
 const TokenHeader = "X-Provisionr-Token"
 
-// AdoptPath is where the script of a machine is, with its id behind.
+// AdoptPath, followed by a machine's ID, is the URL path of its adoption script.
 const AdoptPath = "/boot/v1/adopt/"
 
-// serveAdopt answers the script that has an existing machine join. Only who has the machine's join token gets it, and only
-// until the machine has joined.
+// serveAdopt serves the script that joins an existing machine to the cluster. It requires the machine's join token, and works only until
+// the machine has joined.
 func (h *Handler) serveAdopt(w http.ResponseWriter, r *http.Request) {
 	m := h.config.Machine(r.PathValue("machine"))
 	id, attempt := m.GetMetadata().GetName(), m.GetStatus().GetAttempt()
@@ -32,9 +32,9 @@ func (h *Handler) serveAdopt(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case m.GetStatus().GetSessionSeen() || !booting(m.GetStatus().GetPhase()):
-		http.Error(w, "the machine has joined already, or is not to join any more", http.StatusConflict)
+		http.Error(w, "the machine has joined already, or is no longer expected to", http.StatusConflict)
 		return
-	case !h.pace(id).Allow():
+	case !h.limiterOf(id).Allow():
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "too many requests for this machine", http.StatusTooManyRequests)
 		return
@@ -47,6 +47,5 @@ func (h *Handler) serveAdopt(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/x-shellscript; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	// Who asked is gone where this fails.
-	_, _ = w.Write(script)
+	_, _ = w.Write(script) // A failure means that the client is gone.
 }

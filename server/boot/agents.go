@@ -19,18 +19,17 @@ const maxAgent = 256 << 20
 // architectures that agents are served for, by GOARCH.
 var architectures = []string{"amd64", "arm64"}
 
-// helpers are the programs that agents are given besides themselves where their machines lack what it does.
+// helpers are the programs that an agent downloads if its machine lacks the feature.
 var helpers = []string{"wireguard"}
 
-// Agents are the agent binaries and the helpers of agents, opened once: a file replaced later changes neither what is served
-// nor its hash.
+// Agents holds the agent and helper binaries. They are opened once, so replacing a file changes neither what is served nor its hash.
 type Agents struct {
 	byArch map[string]agent
 	// helpers by NAME/GOARCH.
 	helpers map[string]agent
 }
 
-// agent is a program.
+// agent is an open agent or helper binary.
 type agent struct {
 	content io.ReaderAt
 	size    int64
@@ -43,9 +42,9 @@ type agent struct {
 func OpenAgents(dir fs.FS) (*Agents, error) {
 	a := &Agents{byArch: map[string]agent{}, helpers: map[string]agent{}}
 	for _, arch := range architectures {
-		err := put(a.byArch, arch, dir, "provisionr-agent-"+arch)
+		err := addProgram(a.byArch, arch, dir, "provisionr-agent-"+arch)
 		for _, helper := range helpers {
-			err = errors.Join(err, put(a.helpers, helper+"/"+arch, dir, "provisionr-"+helper+"-"+arch))
+			err = errors.Join(err, addProgram(a.helpers, helper+"/"+arch, dir, "provisionr-"+helper+"-"+arch))
 		}
 		if err != nil {
 			return nil, errors.Join(err, a.Close())
@@ -58,8 +57,8 @@ func OpenAgents(dir fs.FS) (*Agents, error) {
 	return a, nil
 }
 
-// put opens a program; one that is not there is left out.
-func put(into map[string]agent, key string, dir fs.FS, name string) error {
+// addProgram opens a program and adds it to a map. A missing file is skipped.
+func addProgram(into map[string]agent, key string, dir fs.FS, name string) error {
 	opened, err := open(dir, name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -147,7 +146,7 @@ func (a *Agents) Close() error {
 	return all
 }
 
-// serveAgent answers the binary, in parts and conditionally if asked so (RFC 9110 sections 13 and 14).
+// serveAgent serves the binary, with conditional and range requests (RFC 9110 sections 13 and 14).
 func (h *Handler) serveAgent(w http.ResponseWriter, r *http.Request) {
 	agent, ok := h.config.Agents.byArch[r.PathValue("goarch")]
 	if !ok {
@@ -162,7 +161,7 @@ func (h *Handler) serveAgent(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many downloads at once", http.StatusServiceUnavailable)
 		return
 	}
-	// A client that stops reading must not keep a place for ever.
+	// A client that stops reading must not hold a download slot forever.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout))
 	w.Header().Set("ETag", `"`+agent.sha256+`"`)
 	w.Header().Set("Content-Type", "application/octet-stream")

@@ -17,15 +17,14 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Bounds.
 const (
 	maxBeacon       = 4 << 10
 	maxStage        = 64
 	downloadTimeout = 10 * time.Minute
 	proposeTimeout  = 10 * time.Second
-	// maxPaced bounds how many machines are paced one by one; above it the oldest pacing is forgotten altogether.
-	maxPaced = 16384
-	// perMachine and burst pace the beacons of one machine.
+	// maxLimiters bounds the per-machine rate limiters. When it is reached, all of them are reset.
+	maxLimiters = 16384
+	// perMachine (per second) and burst limit the requests of one machine.
 	perMachine = 1
 	burst      = 10
 )
@@ -35,7 +34,7 @@ type Proposer interface {
 	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, command *raftlogv1.Command) (*provisionrv1.Version, error)
 }
 
-// Tokens checks the tokens of machines: an error of kind Unauthenticated refuses one.
+// Tokens verifies machines' tokens. A wrong token gives an error of kind Unauthenticated.
 type Tokens interface {
 	CheckMachineToken(machineID string, attempt uint32, token string) error
 	CheckBeaconToken(machineID string, attempt uint32, token string) error
@@ -48,13 +47,12 @@ type Config struct {
 	Agents *Agents
 	// Machine returns the machine's record, or nil.
 	Machine func(id string) *provisionrv1.Machine
-	// Adopt renders the script that has a machine join that exists already. An error of kind Unsupported says that the
-	// machine is not such a one.
+	// Adopt renders the join script of an existing machine. It returns an error of kind Unsupported for other machines.
 	Adopt    func(m *provisionrv1.Machine) ([]byte, error)
 	Tokens   Tokens
 	Proposer Proposer
 	Logger   *slog.Logger
-	// Downloads bounds the downloads at the same time. Default: 32.
+	// Downloads bounds concurrent downloads. Default: 32.
 	Downloads int
 	// BeaconsPerSecond bounds the beacons that are committed. Default: 200.
 	BeaconsPerSecond float64
@@ -67,8 +65,8 @@ type Handler struct {
 	downloads chan struct{}
 	beacons   *rate.Limiter
 
-	mu    sync.Mutex
-	paces map[string]*rate.Limiter
+	mu       sync.Mutex
+	limiters map[string]*rate.Limiter
 }
 
 // New returns a handler.
@@ -83,7 +81,7 @@ func New(c Config) (*Handler, error) {
 		c.BeaconsPerSecond = 200
 	}
 	h := &Handler{
-		config: c, mux: http.NewServeMux(), downloads: make(chan struct{}, c.Downloads), paces: map[string]*rate.Limiter{},
+		config: c, mux: http.NewServeMux(), downloads: make(chan struct{}, c.Downloads), limiters: map[string]*rate.Limiter{},
 		beacons: rate.NewLimiter(rate.Limit(c.BeaconsPerSecond), max(1, int(2*c.BeaconsPerSecond))),
 	}
 	h.mux.HandleFunc("GET /boot/v1/agent/{goarch}", h.serveAgent)
@@ -94,7 +92,6 @@ func New(c Config) (*Handler, error) {
 
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// beacon is the body of a beacon.
 type beacon struct {
 	MachineID string `json:"machine_id"`
 	Attempt   uint32 `json:"attempt"`
@@ -102,7 +99,7 @@ type beacon struct {
 	Stage     string `json:"stage"`
 }
 
-// stagePattern admits what the stub sends; it is shown to people as it is.
+// stagePattern restricts a stage to what the bootstrap script sends, because it is displayed verbatim.
 var stagePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9 .:/%_-]*$`)
 
 func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
@@ -112,7 +109,7 @@ func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "not a beacon", http.StatusBadRequest)
 		return
 	}
-	// Checking a token costs a microsecond, so it comes before the pacing, which strangers must not use up.
+	// The token check takes a microsecond. It comes first so that unauthenticated callers cannot use up the rate limit.
 	if err := h.config.Tokens.CheckBeaconToken(b.MachineID, b.Attempt, b.Token); err != nil {
 		if errs.Is(err, errs.Unauthenticated) {
 			http.Error(w, "unknown machine or token", http.StatusForbidden)
@@ -125,13 +122,13 @@ func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
 	m := h.config.Machine(b.MachineID)
 	switch {
 	case m == nil || m.GetStatus().GetAttempt() != b.Attempt:
-		// The record may not have come to this member yet; if it never existed there is nothing to tell either.
+		// The record may not have been replicated to this member yet. The answer does not reveal whether it exists.
 		http.Error(w, "unknown machine or token", http.StatusForbidden)
 		return
 	case m.GetStatus().GetBootStage() == b.Stage || !booting(m.GetStatus().GetPhase()):
 		w.WriteHeader(http.StatusNoContent)
 		return
-	case !h.pace(b.MachineID).Allow() || !h.beacons.Allow():
+	case !h.limiterOf(b.MachineID).Allow() || !h.beacons.Allow():
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "too many beacons", http.StatusTooManyRequests)
 		return
@@ -150,7 +147,7 @@ func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// booting says whether stages of the boot still matter.
+// booting reports whether boot stages are recorded in a phase.
 func booting(p provisionrv1.Phase) bool {
 	switch p {
 	case provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING:
@@ -159,17 +156,16 @@ func booting(p provisionrv1.Phase) bool {
 	return false
 }
 
-// pace returns the limiter of one machine.
-func (h *Handler) pace(id string) *rate.Limiter {
+func (h *Handler) limiterOf(id string) *rate.Limiter {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if l, ok := h.paces[id]; ok {
+	if l, ok := h.limiters[id]; ok {
 		return l
 	}
-	if len(h.paces) >= maxPaced {
-		clear(h.paces)
+	if len(h.limiters) >= maxLimiters {
+		clear(h.limiters)
 	}
 	l := rate.NewLimiter(perMachine, burst)
-	h.paces[id] = l
+	h.limiters[id] = l
 	return l
 }

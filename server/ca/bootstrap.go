@@ -17,11 +17,11 @@ import (
 	"github.com/provisionr/provisionr/server/seal"
 )
 
-// BootstrapConfig describes a cluster that is about to be.
+// BootstrapConfig describes a new cluster.
 type BootstrapConfig struct {
 	// Cluster needs name and feature level; id, created and incarnation are filled in where empty. Required.
 	Cluster *provisionrv1.Cluster
-	// Objects are the cluster's first ones; a user named admin with the role admin is added where missing.
+	// Objects are the initial objects. A user named admin with the admin role is added if missing.
 	Objects []*provisionrv1.Object
 	// Member is the first member; its metadata name and sealing key must be set. Required.
 	Member *provisionrv1.Member
@@ -29,14 +29,14 @@ type BootstrapConfig struct {
 	ServerKey crypto.PublicKey
 	// Hosts are names and addresses for the first member's certificate. Default: none.
 	Hosts []string
-	// Now is when the cluster begins. Required.
+	// Now is the cluster's creation time. Required.
 	Now time.Time
 }
 
-// Material is all that begins a cluster: commands for the log and certificates for the first member and user.
+// Material initialises a cluster: commands for the log, and certificates for the first member and user.
 type Material struct {
 	ClusterID string
-	// Commands must be committed in this order, best in one log entry. They hold no secret in plain.
+	// Commands must be committed in this order, preferably in one log entry. They contain no plaintext secrets.
 	Commands []*raftlogv1.Command
 	// Certificate is the first member's chain in PEM.
 	Certificate []byte
@@ -47,7 +47,7 @@ type Material struct {
 	now       time.Time
 }
 
-// Admin is the name of the user that every cluster begins with.
+// Admin is the name of a cluster's initial user.
 const Admin = "admin"
 
 // Bootstrap makes the material of a new cluster. Nothing is written anywhere.
@@ -95,7 +95,7 @@ func Bootstrap(c BootstrapConfig) (*Material, error) {
 	}, nil
 }
 
-// IssueUser signs a certificate for a user's record, as of the cluster's beginning, and returns it in PEM.
+// IssueUser returns a user's certificate in PEM, valid from the cluster's creation.
 func (m *Material) IssueUser(user *provisionrv1.User, key crypto.PublicKey, ttl time.Duration) ([]byte, error) {
 	id := pki.ID{Cluster: m.ClusterID, Kind: pki.User, Name: user.GetMetadata().GetName()}
 	cert, err := m.authority.Issue(pki.Leaf{ID: id, Holder: user.GetMetadata().GetUid(), Key: key, TTL: ttl}, m.now)

@@ -29,7 +29,7 @@ const (
 	purposeTokens    = "token key"
 )
 
-// Records is what the authority reads of the state. Rows are never changed.
+// Records is the part of the state that the CA reads. Rows are immutable.
 type Records interface {
 	Cluster() *provisionrv1.Cluster
 	SealedKey() *raftlogv1.SealedKey
@@ -56,11 +56,11 @@ type CA struct {
 	config Config
 
 	mu sync.Mutex
-	// opened is the row that ring and tokenKey came from: unwrapping costs a curve operation, so it is done once a row.
+	// opened is the row that ring and tokenKey are cached for, since unwrapping costs an elliptic-curve operation.
 	opened   *raftlogv1.SealedKey
 	ring     *seal.Ring
 	tokenKey []byte
-	// parsed remembers certificates by the authority's id, which is the hash of their key, and certificate bytes.
+	// parsed caches certificates by the SHA-256 of their encoding.
 	parsed map[string]*x509.Certificate
 }
 
@@ -80,7 +80,7 @@ func (a *CA) Issue(id pki.ID, key crypto.PublicKey, ttl time.Duration) ([]byte, 
 	return a.issue(pki.Leaf{ID: id, Key: key, TTL: ttl})
 }
 
-// IssueUser signs a certificate for a user's record: one of the same name that is made later does not have it.
+// IssueUser signs a certificate that is bound to the user's UID, so it is not valid for a later user of the same name.
 func (a *CA) IssueUser(user *provisionrv1.User, key crypto.PublicKey, ttl time.Duration) ([]byte, error) {
 	id := pki.ID{Cluster: a.config.State().Cluster().GetId(), Kind: pki.User, Name: user.GetMetadata().GetName()}
 	return a.issue(pki.Leaf{ID: id, Holder: user.GetMetadata().GetUid(), Key: key, TTL: ttl})
@@ -99,7 +99,7 @@ func (a *CA) IssueServer(member string, key crypto.PublicKey, hosts []string) ([
 func (a *CA) issue(leaf pki.Leaf) ([]byte, error) {
 	records := a.config.State()
 	if cluster := records.Cluster(); cluster == nil || cluster.GetId() != leaf.ID.Cluster {
-		return nil, errs.New(errs.Invalid, "cannot issue certificate for %s: it is of another cluster", leaf.ID)
+		return nil, errs.New(errs.Invalid, "cannot issue certificate for %s: it belongs to another cluster", leaf.ID)
 	}
 	signer, err := a.signer(records, leaf.ID.Kind)
 	if err != nil {
@@ -119,8 +119,7 @@ func chainPEM(kind pki.Kind, cert, root *x509.Certificate) []byte {
 	return pki.EncodeCerts(cert)
 }
 
-// Roots returns the certificates of all authorities that are trusted now. A row that cannot be parsed is left out:
-// one broken row must not take the others' trust away.
+// Roots returns the certificates of all trusted authorities. An unparsable row is skipped so that the others stay trusted.
 func (a *CA) Roots() []*x509.Certificate {
 	var roots []*x509.Certificate
 	for row := range a.config.State().Authorities() {
@@ -217,7 +216,7 @@ func (a *CA) parse(row *raftlogv1.Authority) (*x509.Certificate, error) {
 // maxAuthorities bounds the cache of parsed certificates; a cluster has one to three.
 const maxAuthorities = 64
 
-// open returns the data keys and the key of tokens as of the records.
+// open decrypts the data keys and the token key.
 func (a *CA) open(records Records) (*seal.Ring, []byte, error) {
 	row := records.SealedKey()
 	cluster := records.Cluster()

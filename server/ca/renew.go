@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// renewRetry is the pause after a renewal that failed; there are two weeks to try again.
+// renewRetry is the delay after a failed renewal. The certificate is valid for another two weeks.
 const renewRetry = time.Minute
 
 // RenewConfig of a Renewer. All fields but Outdated are required.
@@ -24,16 +24,15 @@ type RenewConfig struct {
 	Member string
 	// Hosts are the names and addresses for the certificate.
 	Hosts func() []string
-	// Changed returns a channel that is closed when authorities change; it is asked before they are read.
+	// Changed returns a channel that is closed when the authorities change. It is called before they are read.
 	Changed func() <-chan struct{}
 	// Outdated reports whether the state's authorities are older than those in Store. Nothing is renewed meanwhile.
 	Outdated func() bool
 	Logger   *slog.Logger
 }
 
-// Renewer keeps one member's certificate and roots on disk fresh: it renews at half of the certificate's life, when another
-// authority signs and when the member has got other names or addresses, and takes over new roots at once. It needs the state for
-// that, and no leader.
+// Renewer keeps a member's certificate and roots on disk current. It renews the certificate at half its lifetime, or when the signing
+// authority or the member's hosts change, and stores new roots immediately. It needs no leader.
 type Renewer struct {
 	config RenewConfig
 	// mu is held while the certificate is renewed.
@@ -64,11 +63,11 @@ func (r *Renewer) Run(ctx context.Context) error {
 	}
 }
 
-// Renew renews what is due and returns how long nothing will be. A renewal that fails is logged.
+// Renew renews whatever is due and returns the time until the next attempt. It logs failures.
 func (r *Renewer) Renew(ctx context.Context) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	wait, err := r.once()
+	wait, err := r.renewIfDue()
 	if errs.Is(err, errs.Unavailable) {
 		r.config.Logger.DebugContext(ctx, "cannot renew this server's certificate yet", "error", err)
 		return renewRetry
@@ -80,8 +79,7 @@ func (r *Renewer) Renew(ctx context.Context) time.Duration {
 	return wait
 }
 
-// once is Renew without the logging.
-func (r *Renewer) once() (time.Duration, error) {
+func (r *Renewer) renewIfDue() (time.Duration, error) {
 	if r.config.Outdated != nil && r.config.Outdated() {
 		return 0, errs.New(errs.Unavailable, "the state has not caught up")
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/seal"
 )
 
-// Rotate returns the commands that have a new authority sign. Those before it are trusted until a time, so that whoever is away
-// learns of the new one when it comes back.
+// Rotate returns the commands that activate a new authority. Earlier ones stay trusted until the given time, so that clients that are
+// offline can still connect and fetch the new one.
 func (a *CA) Rotate(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	ring, _, err := a.open(records)
@@ -38,12 +38,12 @@ func (a *CA) Rotate(until time.Time) ([]*raftlogv1.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The new one first: there is always one that signs.
-	return append([]*raftlogv1.Command{putAuthority(row)}, ending(records, "", until)...), nil
+	// The new authority comes first, so that there is always one that signs.
+	return append([]*raftlogv1.Command{putAuthority(row)}, scheduleRetirement(records, "", until)...), nil
 }
 
-// ending returns the commands that say when the trust in the active authorities of a purpose ends.
-func ending(records Records, purpose string, until time.Time) (commands []*raftlogv1.Command) {
+// scheduleRetirement returns the commands that set when the active authorities of a purpose stop being trusted.
+func scheduleRetirement(records Records, purpose string, until time.Time) (commands []*raftlogv1.Command) {
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purpose && row.GetState() == Active && row.GetUntil() == nil {
 			row = proto.CloneOf(row)
@@ -54,11 +54,11 @@ func ending(records Records, purpose string, until time.Time) (commands []*raftl
 	return commands
 }
 
-// renewAuthority is how long before its end an authority is followed by another by itself: what it signed lasts a year at most.
+// renewAuthority is how long before its expiry an authority is rotated automatically. Its certificates last at most a year.
 const renewAuthority = pki.MaxUserTTL + 30*24*time.Hour
 
-// Due returns the commands that are due by now, and when the next will be: an authority whose time has come is retired, and one that
-// nears its end is followed by another. Retires says that those who do not know a newer authority are locked out by them.
+// Due returns the commands that retire overdue authorities or rotate an expiring one, and when to call it again. retires reports that the
+// commands lock out clients that have not received a newer authority.
 func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time, err error) {
 	records, now := a.config.State(), a.config.Now()
 	_, newest, err := a.active(records, pki.User)
@@ -91,10 +91,10 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// Authorities are the signing keys that are trusted.
+// Authorities describes the trusted signing keys.
 func (a *CA) Authorities() []*provisionrv1.AuthorityStatus {
 	records := a.config.State()
-	signs, _, _ := a.active(records, pki.User) // none signs before there is one
+	signs, _, _ := a.active(records, pki.User) // nil before the cluster is initialised
 	var all []*provisionrv1.AuthorityStatus
 	for row := range records.Authorities() {
 		if row.GetState() == Retired {
@@ -120,7 +120,7 @@ func putSealedKey(row *raftlogv1.SealedKey) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: row}}}
 }
 
-// Admit wraps the data key for a further member.
+// Admit wraps the data key for a new member.
 func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error) {
 	records := a.config.State()
 	ring, _, err := a.open(records)
@@ -138,11 +138,11 @@ func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
 	return putSealedKey(row), nil
 }
 
-// Evict returns the commands that give the remaining members a new data key and reseal everything with it; an empty name evicts all key
-// holders that are not members. They must be committed in order. It may be called again after any of them: a rotation that was
-// interrupted is completed. The last is refused where a secret was put in between that only the old key opens: call it again then.
+// Evict returns the commands that give the remaining members a new data key and reseal everything with it. An empty name evicts all key
+// holders that are not members. The commands must be committed in order, and calling Evict again completes an interrupted rotation. The
+// last command is refused if a secret was sealed with the old key in the meantime; call Evict again in that case.
 //
-// What the member saw before stays known to it: an operator who distrusts it rotates the authority as well.
+// The member may have copied what it could read before. An operator who distrusts it must also rotate the authority.
 func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	old, tokenKey, err := a.open(records)

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/seal"
 )
 
-// purposeSecret binds a value to its name and revision: no older value can be put in the place of a newer one.
+// purposeSecret binds a value to its name and revision, so that an older value cannot be substituted for a newer one.
 func purposeSecret(name string, revision uint64) string {
 	return "secret " + name + " " + strconv.FormatUint(revision, 10)
 }
@@ -70,7 +70,7 @@ func reseal(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, er
 	return slices.Clip(parts), nil
 }
 
-// sealedKeys returns the commands that put a ring of two keys in, and hand over every secret and zone key to the newer of them.
+// sealedKeys returns the commands that store a ring of the old and new keys, together with the resealed secrets and zone keys.
 func sealedKeys(row *raftlogv1.SealedKey, secrets [][]*provisionrv1.Secret, zoneKeys [][]*provisionrv1.ZoneKey) []*raftlogv1.Command {
 	var commands []*raftlogv1.Command
 	add := func() *raftlogv1.PutSealedKey {

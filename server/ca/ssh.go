@@ -23,7 +23,7 @@ import (
 // purposeSSH is the purpose of an authority that signs keys for ssh.
 const purposeSSH = "ssh"
 
-// sshBackdated is how long before its making a certificate begins to hold: clocks differ.
+// sshBackdated is how far certificates are backdated to allow for clock skew.
 const sshBackdated = 5 * time.Minute
 
 // SSHCertificate is a signed public key.
@@ -35,8 +35,8 @@ type SSHCertificate struct {
 	Expires    time.Time
 }
 
-// EnsureSSHAuthority returns the command that has an authority for ssh sign, or nil where one does, or there is no cluster
-// yet: the one that is prepared or, if there is none, a new one. Of two that are proposed at a time the second is refused.
+// EnsureSSHAuthority returns the command that activates the prepared SSH authority, or else a new one. It returns nil if one is active or
+// the cluster is not initialised. Of two concurrent proposals, the second is refused.
 func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 	records := a.config.State()
 	if records.Cluster() == nil {
@@ -68,7 +68,7 @@ func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purposeSSH && row.GetState() == Prepared {
-			return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows from when on it signs")
+			return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
 		}
 	}
 	next, err := a.newSSHAuthority(records)
@@ -76,7 +76,7 @@ func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 		return nil, err
 	}
 	next.State = Prepared
-	return append([]*raftlogv1.Command{putAuthority(next)}, ending(records, purposeSSH, until)...), nil
+	return append([]*raftlogv1.Command{putAuthority(next)}, scheduleRetirement(records, purposeSSH, until)...), nil
 }
 
 func (a *CA) newSSHAuthority(records Records) (*raftlogv1.Authority, error) {
@@ -105,8 +105,8 @@ func (a *CA) newSSHAuthority(records Records) (*raftlogv1.Authority, error) {
 	return &raftlogv1.Authority{Id: id, Certificate: wire.Marshal(), SealedKey: sealed, Purpose: purposeSSH}, nil
 }
 
-// KeepSSH makes the authority for ssh as soon as there can be one, and again if it should be retired, until ctx ends. It is for
-// the leader. Changed returns a channel that is closed when authorities or the cluster change.
+// KeepSSH runs on the leader until ctx ends, and activates an SSH authority whenever there is none. changed returns a channel that is
+// closed when the authorities or the cluster change.
 func (a *CA) KeepSSH(ctx context.Context, changed func() <-chan struct{}, put func(context.Context, *raftlogv1.Command) error) error {
 	for {
 		wake := changed()
@@ -127,8 +127,7 @@ func (a *CA) KeepSSH(ctx context.Context, changed func() <-chan struct{}, put fu
 	}
 }
 
-// SSHAuthorities returns the public keys that certify hosts and users, in the form of authorized_keys(5) without line ends: the
-// one that signs first.
+// SSHAuthorities returns the trusted SSH CA keys in authorized_keys(5) format without newlines, the signing key first.
 func (a *CA) SSHAuthorities() []string {
 	var signs, trusted []string
 	for row := range a.config.State().Authorities() {
@@ -137,7 +136,7 @@ func (a *CA) SSHAuthorities() []string {
 		}
 		key, err := ssh.ParsePublicKey(row.GetCertificate())
 		if err != nil {
-			continue // one broken row must not take the others' trust away
+			continue // The other authorities stay trusted.
 		}
 		if row.GetState() == Active {
 			signs = append(signs, keyLine(key))
@@ -148,12 +147,12 @@ func (a *CA) SSHAuthorities() []string {
 	return append(signs, trusted...)
 }
 
-// SignHost certifies a host key, in the form of authorized_keys(5), for the names and addresses that the host is known by, and
-// returns the line of a file named ...-cert.pub. The error of a key that cannot be certified is of kind Invalid.
+// SignHost certifies a host key in authorized_keys(5) format for the host's names and addresses, and returns the content of a -cert.pub
+// file. An unacceptable key gives an error of kind Invalid.
 func (a *CA) SignHost(publicKey []byte, principals []string, ttl time.Duration) ([]byte, error) {
 	// A certificate without principals would be good for every name.
 	if len(principals) == 0 || slices.Contains(principals, "") {
-		return nil, errs.New(errs.Internal, "cannot certify a host key for no name")
+		return nil, errs.New(errs.Internal, "cannot certify a host key without host names")
 	}
 	signed, err := a.signSSH(&ssh.Certificate{CertType: ssh.HostCert, KeyId: principals[0], ValidPrincipals: principals}, string(publicKey), ttl)
 	if err != nil {
@@ -167,7 +166,7 @@ func (a *CA) SignHost(publicKey []byte, principals []string, ttl time.Duration) 
 func (a *CA) SignUser(publicKey, keyID string, principals []string, ttl time.Duration) (*SSHCertificate, error) {
 	// A certificate without principals would be good for every account.
 	if len(principals) == 0 || slices.Contains(principals, "") {
-		return nil, errs.New(errs.Internal, "cannot certify a key for nobody")
+		return nil, errs.New(errs.Internal, "cannot certify a key without principals")
 	}
 	return a.signSSH(&ssh.Certificate{
 		CertType: ssh.UserCert, KeyId: keyID, ValidPrincipals: principals,
@@ -198,8 +197,7 @@ func (a *CA) signSSH(cert *ssh.Certificate, publicKey string, ttl time.Duration)
 	return &SSHCertificate{Line: keyLine(cert), Serial: cert.Serial, Principals: cert.ValidPrincipals, Expires: expires}, nil
 }
 
-// parseSSHKey reads a public key that may be certified: of every type that sshd takes but DSA, which it takes no more, and RSA
-// of less than 2048 bits.
+// parseSSHKey accepts every key type that sshd supports, except DSA and RSA keys shorter than 2048 bits.
 func parseSSHKey(line string) (ssh.PublicKey, error) {
 	key, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(line))
 	if err != nil || len(options) > 0 || len(strings.TrimSpace(string(rest))) > 0 {
@@ -209,7 +207,7 @@ func parseSSHKey(line string) (ssh.PublicKey, error) {
 	switch key.Type() {
 	case ssh.KeyAlgoRSA:
 		if bits := rsaBits(key); bits < 2048 {
-			return nil, errs.New(errs.Invalid, "cannot certify an RSA key of %d bits: the least is 2048", bits).WithHint("make another: ssh-keygen -t ed25519")
+			return nil, errs.New(errs.Invalid, "cannot certify an RSA key of %d bits: the minimum is 2048", bits).WithHint("make another: ssh-keygen -t ed25519")
 		}
 	case ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoSKED25519, ssh.KeyAlgoSKECDSA256:
 	default:

@@ -20,7 +20,7 @@ func (a *CA) MachineToken(machineID string, attempt uint32) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(token), err
 }
 
-// BeaconToken returns what a booting machine shows with its beacons: base64url of HMAC-SHA256(join token, "beacon").
+// BeaconToken returns the token that authenticates a booting machine's beacons: base64url of HMAC-SHA256(join token, "beacon").
 func (a *CA) BeaconToken(machineID string, attempt uint32) (string, error) {
 	token, err := a.machineToken(machineID, attempt)
 	if err != nil {
@@ -29,8 +29,8 @@ func (a *CA) BeaconToken(machineID string, attempt uint32) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(mac(token, "beacon")), nil
 }
 
-// CheckMachineToken refuses a token that is not the one of the machine and attempt with errs.Unauthenticated.
-// Whether the attempt is the present one and the token still unused is for the caller to look up.
+// CheckMachineToken returns an error of kind Unauthenticated unless the token belongs to the machine and attempt. The caller must check
+// that the attempt is current and the token unused.
 func (a *CA) CheckMachineToken(machineID string, attempt uint32, token string) error {
 	want, err := a.MachineToken(machineID, attempt)
 	if err != nil {
@@ -56,7 +56,7 @@ func (a *CA) machineToken(machineID string, attempt uint32) ([]byte, error) {
 	return mac(key, machineID+"|"+strconv.FormatUint(uint64(attempt), 10)), nil
 }
 
-// CookieDay is how long a secret of DNS cookies is the newest.
+// CookieDay is the rotation period of the DNS cookie secret.
 const CookieDay = 24 * time.Hour
 
 // CookieSecrets returns the secrets of DNS cookies (RFC 7873 section 6) at a time: the newest, and the one of the day before.
@@ -81,13 +81,13 @@ func mac(key []byte, text string) []byte {
 
 func check(what, want, got string) error {
 	if !hmac.Equal([]byte(want), []byte(got)) {
-		return errs.New(errs.Unauthenticated, "cannot accept %s: it is not the one of this machine and attempt", what).
+		return errs.New(errs.Unauthenticated, "cannot accept %s: it does not belong to this machine and attempt", what).
 			WithHint("the machine was made for another cluster, or for an earlier attempt: delete it and let its pool replace it")
 	}
 	return nil
 }
 
-// ServerToken lets one new server join: what `provisionr server --join` is given.
+// ServerToken lets one new server join. It is the argument of `provisionr server --join`.
 type ServerToken struct {
 	// ID finds the token's row.
 	ID string

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 )
 
-// Door authenticates callers and tells what they may do. [auth.Door] implements it.
+// Door authenticates callers and reports what they may do. [auth.Door] implements it.
 type Door interface {
 	Authenticate(r *http.Request) (*auth.Session, error)
 	AuthenticateToken(secret, remote string) (*auth.Session, error)

@@ -15,7 +15,7 @@ import (
 // defaultTTL is the TTL of zones that give none, and of reverse zones, in seconds.
 const defaultTTL = 30
 
-// Config says what the state does not.
+// Config supplies the inputs that are not in the state.
 type Config struct {
 	// Hosts returns the addresses at which a member answers DNS. Nil means [MemberHosts].
 	Hosts func(*provisionrv1.Member) []netip.Addr
@@ -30,9 +30,8 @@ func (c Config) hosts(m *provisionrv1.Member) []netip.Addr {
 	return MemberHosts(m)
 }
 
-// MemberHosts returns the addresses of a member's own record at which others may reach it: those that it has in the
-// networks of machines, else that of its DNS address, else that of its agent address. Names and unspecified addresses
-// are left out.
+// MemberHosts returns a member's addresses in the machines' networks, or else the host of its DNS address, or else that of its agent
+// address. Host names and unspecified addresses are skipped.
 func MemberHosts(m *provisionrv1.Member) []netip.Addr {
 	var hosts []netip.Addr
 	for _, network := range slices.Sorted(maps.Keys(m.NetworkHosts)) {
@@ -57,7 +56,7 @@ func appendHost(hosts []netip.Addr, host string) []netip.Addr {
 	return append(hosts, addr.Unmap())
 }
 
-// plan returns what the zones are built from, in order of origin.
+// plan returns the configuration of every zone, sorted by origin.
 func plan(s *state.Snapshot, cfg Config) []zone.Config {
 	if s.Cluster() == nil {
 		return nil
@@ -68,7 +67,7 @@ func plan(s *state.Snapshot, cfg Config) []zone.Config {
 // newView reads everything from a snapshot except its records.
 func newView(s *state.Snapshot, cfg Config) *view {
 	v := &view{cfg: cfg, layout: newLayout(s, cfg), pools: map[string]*group{}, roles: map[roleKey]*group{}}
-	v.at(s)
+	v.setSnapshot(s)
 	for pool := range s.Pools() {
 		v.fillPool(pool)
 		for _, role := range rolesOf(pool) {
@@ -82,13 +81,12 @@ func newView(s *state.Snapshot, cfg Config) *view {
 	return v
 }
 
-// at turns the view to a snapshot.
-func (v *view) at(s *state.Snapshot) {
+func (v *view) setSnapshot(s *state.Snapshot) {
 	v.s, v.static = s, map[*provisionrv1.Pool]map[string]*provisionrv1.StaticRecord{}
 }
 
-// rest lets go of the snapshot, which would keep every row alive that has changed since.
-func (v *view) rest() { v.s, v.static = nil, nil }
+// releaseSnapshot drops the snapshot, which would otherwise keep superseded rows in memory.
+func (v *view) releaseSnapshot() { v.s, v.static = nil, nil }
 
 func (v *view) fillPool(pool *provisionrv1.Pool) {
 	g := &group{}
@@ -114,7 +112,7 @@ func (v *view) addReady(g *group, pool *provisionrv1.Pool) {
 	}
 }
 
-// rolesOf returns the roles of a pool that have names.
+// rolesOf returns the roles of a pool that are valid DNS labels.
 func rolesOf(pool *provisionrv1.Pool) []string {
 	return slices.DeleteFunc(slices.Clone(pool.GetSpec().GetRoles()), func(role string) bool { return !isLabel(role) })
 }
@@ -163,7 +161,7 @@ func (v *view) plan() []zone.Config {
 	}
 	for object, n := range machines {
 		if z := objects[object]; z != nil {
-			// An address and a text each, mostly.
+			// Most machines have an address record and a TXT record.
 			configs[z.name].Records = slices.Grow(configs[z.name].Records, 2*n)
 		}
 	}
@@ -193,7 +191,7 @@ func (v *view) plan() []zone.Config {
 	return out
 }
 
-// planSlots adds the records of all machines' own names. It returns what their addresses point to: of several names the first.
+// planSlots adds the records of all machines' own names. It returns the PTR target of each address: the first name that has it.
 func (v *view) planSlots(configs map[string]*zone.Config) map[netip.Addr]string {
 	pointers := make(map[netip.Addr]string, v.s.MachineCount())
 	for slot := range v.s.Slots() {
@@ -217,7 +215,7 @@ func (v *view) planSlots(configs map[string]*zone.Config) map[netip.Addr]string 
 	return pointers
 }
 
-// zoneOf returns the zone that a slot is named in, nil where that was deleted.
+// zoneOf returns the zone of a slot's name, or nil if the zone was deleted.
 func (v *view) zoneOf(slot *provisionrv1.Slot) *origin {
 	_, domain, _ := strings.Cut(slot.GetFqdn(), ".")
 	if z := v.layout.zones[domain]; z != nil && z.object != "" {
@@ -229,7 +227,7 @@ func (v *view) zoneOf(slot *provisionrv1.Slot) *origin {
 // Serial is the SOA serial of a cluster's zones: uint32 arithmetic, which RFC 1982 compares.
 func Serial(c *provisionrv1.Cluster) uint32 { return c.GetSerialBase() + uint32(c.GetZoneIndex()) }
 
-// Addresses returns what a machine has claimed, else what its provider reports; nothing once it is gone or where m is nil.
+// Addresses returns a machine's claimed addresses, or else the one its provider reports. A nil or gone machine has none.
 func Addresses(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 	if m == nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return nil
@@ -244,7 +242,7 @@ func Addresses(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 	return addrs
 }
 
-// Ready reports whether a machine is answered under its pool's aliases. A nil machine is not, nor one that is about to boot.
+// Ready reports whether a machine belongs in its pool's shared names. It is false for nil, and for a machine about to reboot.
 func Ready(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && m.GetStatus().GetQuarantined() == "" && m.GetStatus().GetReboot() == nil
 }

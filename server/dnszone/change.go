@@ -10,28 +10,28 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// tracker finds the names that changed rows may have changed.
+// tracker collects the names that a set of changed rows may affect.
 type tracker struct {
 	*view
 	// slots and pools need one update each. Pools map to their earlier value, or nil if they are new.
 	slots map[string]*provisionrv1.Slot
 	pools map[string]*provisionrv1.Pool
-	// names are by zone object and name, addrs those whose pointers may have changed.
+	// names and addrs are the names and PTR records to recompute.
 	names map[nameKey]bool
 	addrs map[netip.Addr]bool
-	// statics says that static records changed.
+	// statics is true if static records changed.
 	statics bool
 }
 
 type nameKey struct{ object, rel string }
 
-// track turns the view to a snapshot and returns what the rows between may have changed; false means that the layout is
-// another one, so that the view does not hold for the snapshot.
+// track advances the view to a snapshot and collects the names that the changed rows may affect. It returns false if the layout changed, in
+// which case the view must be rebuilt.
 func (v *view) track(s *state.Snapshot, rows []state.Row) (*tracker, bool) {
-	if !v.layout.holds(s, v.cfg) {
+	if !v.layout.validFor(s, v.cfg) {
 		return nil, false
 	}
-	v.at(s)
+	v.setSnapshot(s)
 	t := &tracker{
 		view: v, slots: map[string]*provisionrv1.Slot{}, pools: map[string]*provisionrv1.Pool{},
 		names: map[nameKey]bool{}, addrs: map[netip.Addr]bool{},
@@ -78,7 +78,7 @@ func (t *tracker) row(row state.Row) bool {
 		}
 	case state.TableSlots:
 		before, _ := row.Before.(*provisionrv1.Slot)
-		t.touch(row.Name, before)
+		t.markSlot(row.Name, before)
 		t.machine(before.GetHolder())
 	case state.TableMachines:
 		t.machine(row.Name)
@@ -90,7 +90,7 @@ func (t *tracker) row(row state.Row) bool {
 	return true
 }
 
-// zone reports false where more changed than records. Whom a zone is transferred to is no part of it.
+// zone marks a zone's changed records. It returns false if the layout changed. Transfer settings are ignored.
 func (t *tracker) zone(before *state.ZoneRow, after *provisionrv1.Zone) bool {
 	if before == nil || after == nil {
 		return false
@@ -103,31 +103,31 @@ func (t *tracker) zone(before *state.ZoneRow, after *provisionrv1.Zone) bool {
 	for name := range before.Records.Changed(t.s.Records(object)) {
 		t.names[nameKey{object, name}] = true
 	}
-	// Their order, too, decides what an address points to.
+	// The order of records also affects PTR targets.
 	t.statics = t.statics || before.Records != t.s.Records(object)
 	return true
 }
 
-// touch has a slot looked at.
-func (t *tracker) touch(slot string, before *provisionrv1.Slot) {
+// markSlot queues a slot for recomputation.
+func (t *tracker) markSlot(slot string, before *provisionrv1.Slot) {
 	if known := t.slots[slot]; known == nil {
 		t.slots[slot] = before
 	}
 }
 
-// machine has the slot of a machine looked at, and its addresses.
+// machine marks a machine's slot and addresses.
 func (t *tracker) machine(id string) {
 	m := t.s.Machine(id)
 	if m == nil {
 		return
 	}
-	t.touch(m.GetSpec().GetSlot(), nil)
+	t.markSlot(m.GetSpec().GetSlot(), nil)
 	for _, addr := range Addresses(t.s, m) {
 		t.addrs[addr] = true
 	}
 }
 
-// claim reports false where a range of addresses beside all networks comes or goes.
+// claim marks a claim's machines and address. It returns false if an extra range appears or disappears.
 func (t *tracker) claim(network, address string, before *provisionrv1.AddressClaim) bool {
 	after := t.s.Claim(network, address)
 	t.machine(before.GetMachine())
@@ -139,19 +139,19 @@ func (t *tracker) claim(network, address string, before *provisionrv1.AddressCla
 	if after == nil {
 		claim = before
 	}
-	prefix, ok := besideOf(t.layout.networks, claim)
-	if !ok || after != nil && t.layout.beside[prefix] {
+	prefix, ok := extraRangeOf(t.layout.networks, claim)
+	if !ok || after != nil && t.layout.extraRanges[prefix] {
 		return true
 	}
-	for name := range loose(t.s) {
+	for name := range unmanagedNetworks(t.s) {
 		for range t.s.ClaimsIn(name, prefix) {
-			return t.layout.beside[prefix]
+			return t.layout.extraRanges[prefix]
 		}
 	}
-	return !t.layout.beside[prefix]
+	return !t.layout.extraRanges[prefix]
 }
 
-// pool notes what a changed pool changes: its names, and where it has other roles those of its roles and machines.
+// pool marks the names of a changed pool and, if its roles or zone changed, those of its roles and machines.
 func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 	for _, p := range []*provisionrv1.Pool{before, after} {
 		if p == nil {
@@ -182,11 +182,11 @@ func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 		}
 	}
 	for slot := range t.s.SlotsOf(name) {
-		t.touch(slot.GetMetadata().GetName(), nil)
+		t.markSlot(slot.GetMetadata().GetName(), nil)
 	}
 }
 
-// slot notes what a slot that was looked at changes: its name, its holder's pointers, and the names that it shares.
+// slot marks a slot's own name, the PTR records of its machine, and the shared names that list it.
 func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 	slot := t.s.Slot(name)
 	for _, s := range []*provisionrv1.Slot{before, slot} {
@@ -229,7 +229,7 @@ func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 	}
 }
 
-// changes returns what of the zones is different now, by origin. Names that turn out to be as they were are left out.
+// changes recomputes the marked names and returns those that differ from the zones, by origin.
 func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change {
 	objects := map[string]*origin{}
 	for _, z := range t.layout.zones {
@@ -239,13 +239,13 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 	}
 	out := map[string][]zone.Change{}
 	add := func(z *origin, name string, records []zone.Record) {
-		// What is left out is built when it comes.
-		if present := zones[z.name]; present != nil && !holds(present, name, records) {
+		// A zone that is not published yet is built in full later.
+		if present := zones[z.name]; present != nil && !hasRecords(present, name, records) {
 			out[z.name] = append(out[z.name], zone.Change{Name: name, Records: records})
 		}
 	}
 	for _, z := range t.layout.zones {
-		// Keys change beside the rows.
+		// Keys can change without a changed row.
 		if z.signing == zone.Online {
 			delete(t.names, nameKey{z.object, apexName})
 			add(z, z.name, t.apex(z))
@@ -267,8 +267,8 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 	return out
 }
 
-// holds reports whether a name has exactly these records in a zone, apart from what the zone and its signatures add.
-func holds(z *zone.Zone, name string, records []zone.Record) bool {
+// hasRecords reports whether a name has exactly these records, ignoring SOA, NS and the records that signing adds.
+func hasRecords(z *zone.Zone, name string, records []zone.Record) bool {
 	left := slices.Clone(records)
 	for r := range z.Records(name) {
 		switch r.Type {

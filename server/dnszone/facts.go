@@ -12,8 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// SameFacts reports whether what a machine's name says of it is the same before and after. Appliers of the log decide by it
-// whether names have changed, so what it answers never changes within a feature level.
+// SameFacts reports whether two versions of a machine have the same TXT and SSHFP facts. The state machine uses it to decide whether a zone
+// changed, so its result must not change within a feature level.
 func SameFacts(before, after *provisionrv1.Machine) bool {
 	b, a := before.GetStatus(), after.GetStatus()
 	f, g := b.GetFacts(), a.GetFacts()
@@ -21,13 +21,13 @@ func SameFacts(before, after *provisionrv1.Machine) bool {
 		(slices.Equal(f.GetSshHostKeys(), g.GetSshHostKeys()) || slices.Equal(hostKeys(f), hostKeys(g)))
 }
 
-// hostKey is the digest of a host key with IANA's number of its kind, as an SSHFP record has them.
+// hostKey is the data of an SSHFP record.
 type hostKey struct {
 	algorithm uint8
 	digest    [sha256.Size]byte
 }
 
-// hostKeys returns the digests of a machine's host keys in order, each once. Keys of no known kind are left out.
+// hostKeys returns the sorted, unique digests of a machine's host keys. Keys of unknown types are skipped.
 func hostKeys(f *provisionrv1.Facts) []hostKey {
 	keys := make([]hostKey, 0, len(f.GetSshHostKeys()))
 	for _, text := range f.GetSshHostKeys() {
@@ -57,8 +57,7 @@ func sshAlgorithm(kind string) uint8 {
 	return 0
 }
 
-// appendFacts appends what the name of a machine says of it: its host keys, and its pool, roles and software as one text
-// with a string for each (RFC 1464).
+// appendFacts appends a machine's SSHFP records, and a TXT record with its pool, roles and software as key=value strings (RFC 1464).
 func appendFacts(records []zone.Record, name string, pool *provisionrv1.Pool, m *provisionrv1.Machine) []zone.Record {
 	facts := m.GetStatus().GetFacts()
 	for _, key := range hostKeys(facts) {

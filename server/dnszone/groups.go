@@ -7,7 +7,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// reserve is how many of the machines that may share a name are known, so that losing one seldom means to look at all.
+// reserve is how many candidates a group keeps, so that losing one rarely requires a scan of all slots.
 const reserve = 4 * zone.MaxShared
 
 // share is a ready slot.
@@ -22,13 +22,13 @@ func compareShares(a, b share) int {
 
 // group is the ready slots of a pool or a role.
 type group struct {
-	// best are those with the lowest ranks, in order, at most reserve.
+	// best are the lowest-ranked slots in order, at most reserve of them.
 	best []share
-	// partial says that there may be others.
+	// partial is true if there may be ready slots beyond best.
 	partial bool
 }
 
-// shared returns those that share the group's names.
+// shared returns the slots that the group's names list.
 func (g *group) shared() []share {
 	if g == nil {
 		return nil
@@ -50,7 +50,7 @@ func (g *group) set(slot string, ready bool) (touched, unknown bool) {
 			g.best, g.partial = g.best[:reserve], true
 		}
 	case !present:
-		// Beyond the known ones, or not ready before either.
+		// The slot ranks behind all candidates, or was not ready before either.
 		return false, g.partial && len(g.best) < zone.MaxShared
 	}
 	return at < zone.MaxShared, g.partial && len(g.best) < zone.MaxShared

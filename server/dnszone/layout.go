@@ -13,24 +13,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// layout is which zones there are and what all their versions have in common. It follows from few rows: those of zones,
-// networks and members, the cluster's, and the claims of addresses beside all networks.
+// layout lists the zones and their settings. It depends only on the cluster, zone, network and member rows, and on claims of addresses
+// outside all networks.
 type layout struct {
-	// mark identifies what the cluster record has to do with the layout.
 	mark mark
 	// zones are by origin, without final dot.
 	zones map[string]*origin
-	// networks are the ranges of networks in order of address; they are disjoint. classless are those of them with a zone of
-	// their own (RFC 2317), and its origin.
+	// networks are disjoint and sorted by address. classless maps those with a zone of their own (RFC 2317) to its origin.
 	networks  []netip.Prefix
 	classless map[netip.Prefix]string
-	// beside are the ranges around addresses that machines have beside all networks.
-	beside map[netip.Prefix]bool
-	// statics are what addresses of static records point to while no machine has them.
+	// extraRanges cover the addresses that machines have outside all networks.
+	extraRanges map[netip.Prefix]bool
+	// statics supplies the PTR targets of addresses that no machine has.
 	statics *statics
 }
 
-// mark is what of the cluster record the records depend on beside the serial.
+// mark holds the fields of the cluster row that affect records, other than the serial.
 type mark struct {
 	incarnation uint64
 	defaultZone string
@@ -42,8 +40,7 @@ type origin struct {
 	// object is the name of the zone object; reverse zones have none.
 	object string
 	ttl    uint32
-	// wanted is the way of signing that the zone object, for reverse zones that of the default zone, asks for; signing the
-	// one that there is.
+	// wanted is the signing mode that the zone object requests (for reverse zones, the default zone). signing is the mode in effect.
 	wanted, signing zone.Signing
 	servers         []zone.NameServer
 }
@@ -73,8 +70,8 @@ func newLayout(s *state.Snapshot, cfg Config) *layout {
 			l.classless[r.prefix] = r.classless
 		}
 	}
-	l.beside = beside(s, l.networks)
-	for _, name := range reverseOrigins(l.networks, l.classless, l.beside) {
+	l.extraRanges = extraRanges(s, l.networks)
+	for _, name := range reverseOrigins(l.networks, l.classless, l.extraRanges) {
 		if l.zones[name] == nil {
 			l.zones[name] = &origin{
 				name: name, ttl: defaultTTL, wanted: wanted(standard), signing: cfg.mode(s, name, wanted(standard)), servers: servers,
@@ -88,8 +85,8 @@ func markOf(s *state.Snapshot) mark {
 	return mark{incarnation: s.Cluster().GetIncarnation(), defaultZone: s.DefaultZoneName()}
 }
 
-// holds reports whether the layout is that of another snapshot as far as no rows tell.
-func (l *layout) holds(s *state.Snapshot, cfg Config) bool {
+// validFor reports whether the inputs that the change log does not cover are the same in another snapshot.
+func (l *layout) validFor(s *state.Snapshot, cfg Config) bool {
 	if markOf(s) != l.mark {
 		return false
 	}
@@ -101,8 +98,7 @@ func (l *layout) holds(s *state.Snapshot, cfg Config) bool {
 	return true
 }
 
-// nameServers are all members, named in the domain. A cluster without members does not exist; its zones must have a
-// name server all the same.
+// nameServers lists all members. If there are none it returns a placeholder, because a zone must have a name server.
 func nameServers(s *state.Snapshot, cfg Config, domain string) []zone.NameServer {
 	var servers []zone.NameServer
 	for m := range s.Members() {
@@ -114,14 +110,14 @@ func nameServers(s *state.Snapshot, cfg Config, domain string) []zone.NameServer
 	return servers
 }
 
-// network is a range whose reverse zones are ours; classless is the origin of its own zone, where it has one.
+// network is a range whose reverse zones the cluster serves. classless is the origin of its RFC 2317 zone, if it has one.
 type network struct {
 	prefix    netip.Prefix
 	classless string
 }
 
-// ranges returns the ranges of all networks in order of address. A network whose range its provider has not said yet has
-// none, and no machines. A classless range within an octet that another network's range makes ours is part of that.
+// ranges returns the ranges of all networks, sorted by address. It skips a network whose provider has not reported the range yet, which has
+// no machines either. A classless range gets no zone of its own if the cluster serves its /24 for another network.
 func ranges(s *state.Snapshot) []network {
 	var out []network
 	for n := range s.Networks() {
@@ -149,13 +145,12 @@ func ranges(s *state.Snapshot) []network {
 	return out
 }
 
-// beside returns the 64 bits long ranges (RFC 4291 section 2.5.1) of the IPv6 addresses that machines have beside all
-// networks' ranges.
-func beside(s *state.Snapshot, networks []netip.Prefix) map[netip.Prefix]bool {
+// extraRanges returns the /64 prefixes (RFC 4291 section 2.5.1) of machines' IPv6 addresses that are outside all networks.
+func extraRanges(s *state.Snapshot, networks []netip.Prefix) map[netip.Prefix]bool {
 	found := map[netip.Prefix]bool{}
-	for n := range loose(s) {
+	for n := range unmanagedNetworks(s) {
 		for claim := range s.Claims(n) {
-			if prefix, ok := besideOf(networks, claim); ok {
+			if prefix, ok := extraRangeOf(networks, claim); ok {
 				found[prefix] = true
 			}
 		}
@@ -163,8 +158,8 @@ func beside(s *state.Snapshot, networks []netip.Prefix) map[netip.Prefix]bool {
 	return found
 }
 
-// loose yields the networks whose addresses their provider gives: only their machines have addresses beside.
-func loose(s *state.Snapshot) iter.Seq[string] {
+// unmanagedNetworks yields the networks whose provider assigns addresses. Only their machines can have addresses in extra ranges.
+func unmanagedNetworks(s *state.Snapshot) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for n := range s.Networks() {
 			if !n.GetSpec().GetManaged() && !yield(n.GetMetadata().GetName()) {
@@ -174,8 +169,8 @@ func loose(s *state.Snapshot) iter.Seq[string] {
 	}
 }
 
-// besideOf returns the range around a claim beside all networks.
-func besideOf(networks []netip.Prefix, claim *provisionrv1.AddressClaim) (netip.Prefix, bool) {
+// extraRangeOf returns the /64 prefix of a claimed IPv6 address that is outside all networks.
+func extraRangeOf(networks []netip.Prefix, claim *provisionrv1.AddressClaim) (netip.Prefix, bool) {
 	addr, err := netip.ParseAddr(claim.GetAddress())
 	if err != nil || !addr.Is6() || contains(networks, addr) {
 		return netip.Prefix{}, false
@@ -184,7 +179,7 @@ func besideOf(networks []netip.Prefix, claim *provisionrv1.AddressClaim) (netip.
 	return prefix, err == nil
 }
 
-// contains reports whether one of the ranges, which are disjoint and in order of address, has an address in it.
+// contains reports whether an address is in one of the ranges, which must be disjoint and sorted.
 func contains(ranges []netip.Prefix, addr netip.Addr) bool {
 	_, ok := find(ranges, addr)
 	return ok
@@ -202,7 +197,7 @@ func find(ranges []netip.Prefix, addr netip.Addr) (netip.Prefix, bool) {
 }
 
 // reverseOrigins returns the names of the reverse zones of ranges, without final dots, each once.
-func reverseOrigins(networks []netip.Prefix, classless map[netip.Prefix]string, beside map[netip.Prefix]bool) []string {
+func reverseOrigins(networks []netip.Prefix, classless map[netip.Prefix]string, extraRanges map[netip.Prefix]bool) []string {
 	var origins []string
 	add := func(prefix netip.Prefix) {
 		if own, ok := classless[prefix]; ok {
@@ -216,15 +211,15 @@ func reverseOrigins(networks []netip.Prefix, classless map[netip.Prefix]string, 
 	for _, prefix := range networks {
 		add(prefix)
 	}
-	for prefix := range beside {
+	for prefix := range extraRanges {
 		add(prefix)
 	}
 	slices.Sort(origins)
 	return slices.Compact(origins)
 }
 
-// Origins returns the names of the zones that machines are to ask the servers for, sorted, without final dots. These are all
-// zones but the classless ones: what asks for an address' name asks for a name in the octet's zone, which is somebody else's.
+// Origins returns the zones that machines resolve through the servers, sorted and without final dots. Classless zones are omitted, because
+// a reverse lookup starts in the zone of the /24, which the cluster does not serve.
 func Origins(s *state.Snapshot) []string {
 	var origins []string
 	for z := range s.Zones() {
@@ -236,13 +231,12 @@ func Origins(s *state.Snapshot) []string {
 			octets = append(octets, r.prefix)
 		}
 	}
-	origins = append(origins, reverseOrigins(octets, nil, beside(s, networks))...)
+	origins = append(origins, reverseOrigins(octets, nil, extraRanges(s, networks))...)
 	slices.Sort(origins)
 	return slices.Compact(origins)
 }
 
-// pointerName returns the zone and the name, without final dot, of an address' pointer. There is none for an address outside
-// all ranges.
+// pointerName returns the zone and name (without final dot) of an address's PTR record, or nil if it is outside all ranges.
 func (l *layout) pointerName(addr netip.Addr) (*origin, string) {
 	within, ok := find(l.networks, addr)
 	if own, classless := l.classless[within]; ok && classless {
@@ -250,13 +244,13 @@ func (l *layout) pointerName(addr netip.Addr) (*origin, string) {
 		return l.zones[own], fmt.Sprintf("%d.%s", octets[3], own)
 	}
 	if !ok {
-		if prefix, err := addr.Prefix(64); err != nil || !addr.Is6() || !l.beside[prefix] {
+		if prefix, err := addr.Prefix(64); err != nil || !addr.Is6() || !l.extraRanges[prefix] {
 			return nil, ""
 		}
 	}
 	name := strings.TrimSuffix(zone.ReverseName(addr), ".")
 	for rest := name; rest != ""; {
-		// A domain that someone gave to a zone object is not for pointers.
+		// User-defined zones get no automatic PTR records.
 		if z := l.zones[rest]; z != nil && z.object == "" {
 			return z, name
 		}

@@ -42,8 +42,7 @@ func absoluteName(name, domain string) string {
 	return name + "." + domain
 }
 
-// Target returns the absolute name, without final dot, of a name in a zone object: one without final dot is relative to the
-// domain.
+// Target returns a name in absolute form, without final dot. A name that has no final dot is relative to the domain.
 func Target(name, domain string) string {
 	if absolute, ok := strings.CutSuffix(name, "."); ok {
 		return absolute
@@ -51,7 +50,7 @@ func Target(name, domain string) string {
 	return name + "." + domain
 }
 
-// records returns the records of a name within a zone that has an object; none where the name is nobody's.
+// records returns the records of a relative name in a forward zone, or nil if the name has no owner.
 func (v *view) records(z *origin, rel string) []zone.Record {
 	if rel == apexName {
 		return v.apex(z)
@@ -74,8 +73,8 @@ func (v *view) records(z *origin, rel string) []zone.Record {
 	return nil
 }
 
-// apex returns what an origin itself has beside SOA and NS. A domain has the zone's record of it, and says that nobody may
-// certify its names unless that says who may (RFC 8659 section 4.2).
+// apex returns an origin's records other than SOA and NS. A forward zone without a CAA record of its own gets one that forbids issuing
+// certificates (RFC 8659 section 4.2).
 func (v *view) apex(z *origin) []zone.Record {
 	var records []zone.Record
 	if z.object != "" {
@@ -90,7 +89,7 @@ func (v *view) apex(z *origin) []zone.Record {
 	return records
 }
 
-// appendSlot appends what the name of a machine has from the claim of its first address on.
+// appendSlot appends the records of a machine's own name. There are none until the machine has an address.
 func (v *view) appendSlot(records []zone.Record, slot *provisionrv1.Slot) []zone.Record {
 	m := v.s.Machine(slot.GetHolder())
 	addrs := Addresses(v.s, m)
@@ -103,7 +102,7 @@ func (v *view) appendSlot(records []zone.Record, slot *provisionrv1.Slot) []zone
 	return appendFacts(records, slot.GetFqdn(), v.s.Pool(slot.GetPool()), m)
 }
 
-// pool returns what a name of a pool has: the addresses or services of its ready machines, or what the pool says itself.
+// pool returns the records of one of a pool's names: the addresses or services of its ready machines, or a static record.
 func (v *view) pool(z *origin, pool *provisionrv1.Pool, rel string) []zone.Record {
 	name := pool.GetMetadata().GetName()
 	if rel == name || slices.Contains(pool.GetSpec().GetAliases(), rel) {
@@ -117,7 +116,7 @@ func (v *view) pool(z *origin, pool *provisionrv1.Pool, rel string) []zone.Recor
 	return staticData(z.name, v.staticRecord(pool, rel))
 }
 
-// role returns the addresses of the ready machines of a role. Where its name would be too long it has none.
+// role returns the addresses of a role's ready machines, or nil if the name would be too long.
 func (v *view) role(z *origin, role string) []zone.Record {
 	name := absoluteName(role+roleSuffix, z.name)
 	if len(name) > maxName {
@@ -126,7 +125,7 @@ func (v *view) role(z *origin, role string) []zone.Record {
 	return v.addresses(name, v.roles[roleKey{z.object, role}])
 }
 
-// addresses returns those of the machines that share a name, as the stub of each machine does.
+// addresses returns the address records of a shared name. The agents' stub resolvers choose the same ones.
 func (v *view) addresses(name string, g *group) []zone.Record {
 	return zone.Shared(name, func(yield func([]netip.Addr) bool) {
 		for _, share := range g.shared() {
@@ -137,8 +136,7 @@ func (v *view) addresses(name string, g *group) []zone.Record {
 	})
 }
 
-// services returns a service at each of the machines that share a name, all alike to clients (RFC 2782), as far as they fit
-// the smallest answer, as addresses do.
+// services returns an SRV record (RFC 2782) of equal weight for each of a group's machines, as many as fit the smallest UDP response.
 func (v *view) services(name string, g *group, port uint32) []zone.Record {
 	const fixed, cookie, owner = 12 + 4, 11 + 28, 12
 	room := zone.MinUDP - fixed - cookie - (len(name) + 2)
@@ -172,8 +170,7 @@ func (v *view) staticRecord(pool *provisionrv1.Pool, rel string) *provisionrv1.S
 	return byName[rel]
 }
 
-// staticData returns what a static record says. Admission has checked it; what is wrong all the same is left out, so that it
-// keeps no zone from being built.
+// staticData converts a static record. It was validated on admission; anything invalid is skipped so that the zone still builds.
 func staticData(domain string, r *provisionrv1.StaticRecord) []zone.Record {
 	if r == nil {
 		return nil

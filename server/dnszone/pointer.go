@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pointer returns the PTR record of an address under its name, or none: that to the machine which has claimed the address,
-// the first by name where several have in different networks, else to the first static name.
+// pointer returns an address's PTR record, if it has one. The target is the machine that claimed the address (the first by name, if several
+// did in different networks), or else the first static record with that address.
 func (v *view) pointer(addr netip.Addr, name string) []zone.Record {
 	target := v.layout.statics.target(addr)
 	if machine := v.claimedBy(addr); machine != "" {
@@ -24,8 +24,8 @@ func (v *view) pointer(addr netip.Addr, name string) []zone.Record {
 	return []zone.Record{r}
 }
 
-// claimedBy returns the name of the machine that has an address, or "". An address lies in at most one network's range, but
-// machines may have addresses beside those, and of providers without networks.
+// claimedBy returns the FQDN of the machine that has an address, or "". It searches all networks and providers, because an address may be
+// outside its network's range, and some providers have no networks.
 func (v *view) claimedBy(addr netip.Addr) string {
 	slot, fqdn := "", ""
 	look := func(domain string) {

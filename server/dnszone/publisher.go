@@ -20,7 +20,7 @@ type State interface {
 	Changes(after uint64, until *state.Snapshot) ([]state.Row, bool)
 }
 
-// Answers is where the zones go: a DNS server.
+// Answers is the DNS server that serves the zones.
 type Answers interface {
 	Set(zones []*zone.Zone) error
 }
@@ -31,19 +31,18 @@ type PublisherConfig struct {
 	State   State
 	Answers Answers
 	Logger  *slog.Logger
-	// Zones says what the state does not; its zero value serves.
+	// Zones is optional.
 	Zones Config
 	// Delta, if set, is called with each new version of a zone before it is served, and with the names other than the origin that may
 	// differ. Nil names means that any may differ; a nil to means that the zone is removed.
 	Delta func(from, to *zone.Zone, names []string)
 }
 
-// Bounds of a publisher.
 const (
-	// many is how many names take long enough to sign that the other zones do not wait for them.
-	many = 4096
-	// pause and longest are the least and the most time until zones that cannot be signed are tried again.
-	pause, longest = 10 * time.Second, 5 * time.Minute
+	// slowSigning is the number of names above which unsigned zones are published without waiting for the signed ones.
+	slowSigning = 4096
+	// minBackoff and maxBackoff bound the delay before a failed signing is retried.
+	minBackoff, maxBackoff = 10 * time.Second, 5 * time.Minute
 )
 
 // Publisher keeps a DNS server's zones in sync with the state. An update's cost is proportional to the change; only changes to the
@@ -51,20 +50,18 @@ const (
 // reject it unsigned, and others must not get stale data.
 type Publisher struct {
 	cfg PublisherConfig
-	// view and zones, by origin without final dot, are what was published last, at a publication of the state and under a
-	// serial. A nil view means that nothing was, or that it is not known.
-	view   *view
-	zones  map[string]*zone.Zone
-	at     uint64
-	serial uint32
-	// signers made the signed ones of the zones.
+	// view, zones (by origin, without final dot), publication and serial describe the last update. A nil view forces a full rebuild.
+	view        *view
+	zones       map[string]*zone.Zone
+	publication uint64
+	serial      uint32
+	// signers holds the signer of each signed zone's current version.
 	signers map[string]Signer
-	// failed are the origins that are left out. They are tried again at a time, for which pause was waited, or when sealed,
-	// which opens keys, is another one.
-	failed map[string]bool
-	again  time.Time
-	pause  time.Duration
-	sealed *raftlogv1.SealedKey
+	// failed holds the origins that could not be signed. They are retried at retryAt, or as soon as the data key differs from sealed.
+	failed  map[string]bool
+	retryAt time.Time
+	backoff time.Duration
+	sealed  *raftlogv1.SealedKey
 }
 
 // NewPublisher makes a Publisher.
@@ -75,8 +72,8 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 	return &Publisher{cfg: cfg, signers: map[string]Signer{}, failed: map[string]bool{}}, nil
 }
 
-// Run publishes at once and after every change of names, until ctx ends, which is not an error. Zones that cannot be
-// built leave the ones before in place.
+// Run publishes immediately and after every change of names. It returns nil when ctx ends. If a build fails, the previous zones stay in
+// service.
 func (p *Publisher) Run(ctx context.Context) error {
 	for {
 		// The cluster record holds the index of the last change of names, so that most writes do not wake this loop.
@@ -86,7 +83,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 		}
 		var again <-chan time.Time
 		if len(p.failed) > 0 {
-			again = time.After(time.Until(p.again))
+			again = time.After(time.Until(p.retryAt))
 		}
 		select {
 		case <-ctx.Done():
@@ -98,14 +95,14 @@ func (p *Publisher) Run(ctx context.Context) error {
 }
 
 func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
-	if p.retries(s) {
+	if p.shouldRetry(s) {
 		p.view = nil
 	}
 	if s.Cluster() == nil {
 		return nil
 	}
 	serial := Serial(s.Cluster())
-	// RFC 1982 section 3.2. While a cluster is restored, its older state is there before its new serials.
+	// During a restore, the older state appears before its new serial base does. Serials compare as in RFC 1982 section 3.2.
 	if p.zones != nil && int32(serial-p.serial) < 0 {
 		p.cfg.Logger.Warn("dns zones are not updated until the restore is complete", "serial", serial, "published", p.serial)
 		return nil
@@ -119,14 +116,14 @@ func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 			return err
 		}
 	}
-	p.at = s.Publication()
+	p.publication = s.Publication()
 	if t.same {
 		return nil
 	}
-	// A failure from here on makes the next turn rebuild all zones.
+	// A failure from here on makes the next update rebuild all zones.
 	view := p.view
 	p.view = nil
-	if err := p.carryOut(ctx, t, serial); err != nil {
+	if err := p.signAndServe(ctx, t, serial); err != nil {
 		return err
 	}
 	p.view = view
@@ -134,10 +131,10 @@ func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 	return nil
 }
 
-// carryOut signs what is to be signed and has all of a turn answered. Where that takes long, the rest is answered first, and
-// what is signed as it was before.
-func (p *Publisher) carryOut(ctx context.Context, t *turn, serial uint32) error {
-	if t.names() > many {
+// signAndServe runs an update's signing jobs and serves the result. If signing is slow, it first serves the other zones together with the
+// previous versions of the signed ones.
+func (p *Publisher) signAndServe(ctx context.Context, t *update, serial uint32) error {
+	if t.names() > slowSigning {
 		first := maps.Clone(t.versions)
 		for _, j := range t.jobs {
 			if j.former != nil {
@@ -145,7 +142,7 @@ func (p *Publisher) carryOut(ctx context.Context, t *turn, serial uint32) error 
 			}
 		}
 		if len(first) > 0 {
-			if err := p.answer(first, serial); err != nil {
+			if err := p.serve(first, serial); err != nil {
 				return err
 			}
 		}
@@ -161,7 +158,7 @@ func (p *Publisher) carryOut(ctx context.Context, t *turn, serial uint32) error 
 			return ctx.Err()
 		}
 		if err != nil {
-			p.leave(j.origin, err)
+			p.omitZone(j.origin, err)
 			continue
 		}
 		t.versions[j.origin] = v
@@ -169,13 +166,13 @@ func (p *Publisher) carryOut(ctx context.Context, t *turn, serial uint32) error 
 		delete(p.failed, j.origin)
 	}
 	if len(p.failed) == 0 {
-		p.pause = 0
+		p.backoff = 0
 	}
-	return p.answer(t.versions, serial)
+	return p.serve(t.versions, serial)
 }
 
-// answer has versions of all zones that there are answered.
-func (p *Publisher) answer(next map[string]version, serial uint32) error {
+// serve replaces the set of served zones.
+func (p *Publisher) serve(next map[string]version, serial uint32) error {
 	zones := make([]*zone.Zone, 0, len(next))
 	for _, origin := range slices.Sorted(maps.Keys(next)) {
 		v := next[origin]
@@ -200,33 +197,33 @@ func (p *Publisher) answer(next map[string]version, serial uint32) error {
 	return nil
 }
 
-// leave leaves a zone out that cannot be signed.
-func (p *Publisher) leave(origin string, err error) {
+// omitZone records that a zone cannot be signed, and schedules a retry.
+func (p *Publisher) omitZone(origin string, err error) {
 	if !p.failed[origin] {
 		p.cfg.Logger.Error("dns zone cannot be signed and is not answered; trying again", "zone", origin, "error", err)
 	}
-	if p.pause == 0 {
-		p.pause, p.again = pause, time.Now().Add(pause)
+	if p.backoff == 0 {
+		p.backoff, p.retryAt = minBackoff, time.Now().Add(minBackoff)
 	}
 	p.failed[origin] = true
 	delete(p.signers, origin)
 }
 
-// retries reports whether it is time to sign zones again that could not be signed, and it may work.
-func (p *Publisher) retries(s *state.Snapshot) bool {
+// shouldRetry reports whether a retry of the failed zones is due, and one of them has a signer now.
+func (p *Publisher) shouldRetry(s *state.Snapshot) bool {
 	sealed, now := s.SealedKey(), time.Now()
 	switch {
 	case len(p.failed) == 0:
 		p.sealed = sealed
 		return false
 	case sealed != p.sealed:
-		p.sealed, p.pause = sealed, pause
-	case now.Before(p.again):
+		p.sealed, p.backoff = sealed, minBackoff
+	case now.Before(p.retryAt):
 		return false
 	default:
-		p.pause = min(2*p.pause, longest)
+		p.backoff = min(2*p.backoff, maxBackoff)
 	}
-	p.again = now.Add(p.pause)
+	p.retryAt = now.Add(p.backoff)
 	for origin := range p.failed {
 		if _, err := p.cfg.Zones.Signing.Signer(s, origin); err == nil {
 			return true

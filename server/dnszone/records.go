@@ -34,7 +34,7 @@ func records(c zone.Config) []*provisionrv1.Record {
 	for _, r := range c.Records {
 		add(r)
 	}
-	// What the zone makes itself it makes as well without the rest.
+	// The records that Build adds, such as SOA and NS, do not depend on the others.
 	c.Records = nil
 	if z, err := zone.Build(c); err == nil {
 		for r := range z.All() {
@@ -83,8 +83,7 @@ func typeText(t zone.Type) string {
 	return fmt.Sprintf("TYPE%d", t)
 }
 
-// Data returns the data of a record of a kind that zones are planned with in presentation form, of any other in the generic
-// one (RFC 3597 section 5).
+// Data returns a record's data in presentation form. Types that this package never produces get the generic form (RFC 3597 section 5).
 func Data(r zone.Record) string {
 	d := r.Data
 	uint16s := func(n int) []any {
@@ -140,7 +139,7 @@ func quotedStrings(d []byte) (out []string) {
 	return out
 }
 
-// quote writes a character string; what is not printable in ASCII is escaped by its decimal number.
+// quote formats a character string, with decimal escapes for bytes that are not printable ASCII.
 func quote(text []byte) string {
 	var b strings.Builder
 	b.WriteByte('"')

@@ -16,12 +16,11 @@ type SignedZone struct {
 	Origin string
 	// Mode is [zone.Presigned] or [zone.Online].
 	Mode zone.Signing
-	// TTL is the largest of the zone.
+	// TTL is the zone's largest TTL.
 	TTL time.Duration
 }
 
-// Signed returns the zones that are to be signed, in order of origin: those of zone objects that ask for it, and the reverse
-// zones where the default zone does.
+// Signed returns the zones that require signing, sorted by origin. Reverse zones follow the default zone.
 func Signed(s *state.Snapshot) []SignedZone {
 	if s.Cluster() == nil || !anyWanted(s) {
 		return nil
@@ -36,7 +35,7 @@ func Signed(s *state.Snapshot) []SignedZone {
 	return out
 }
 
-// anyWanted spares the layout where no zone is signed.
+// anyWanted reports whether any zone requests signing. It is much cheaper than computing the layout.
 func anyWanted(s *state.Snapshot) bool {
 	return slices.ContainsFunc(slices.Collect(s.Zones()), func(z *provisionrv1.Zone) bool { return wanted(z) != zone.Unsigned })
 }

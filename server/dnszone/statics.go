@@ -10,11 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// statics is what the addresses of static records point to: of several names the first, those of zones before those of pools.
-// It refers to the records, because a cluster may have many.
+// statics maps the addresses of static records to their PTR targets. The first name wins, and zones come before pools. It refers to the
+// records instead of copying them, because a cluster may have many.
 type statics struct {
 	owners []staticOwner
-	// places are in order of address, each of which is there once.
+	// places has one entry per address, sorted.
 	places []staticPlace
 }
 
@@ -24,7 +24,7 @@ type staticOwner struct {
 	records *state.Records
 }
 
-// staticPlace says which record of which owner has an address, which is mapped if it is of IPv4.
+// staticPlace locates the record that has an address. IPv4 addresses are in mapped form.
 type staticPlace struct {
 	addr      [16]byte
 	owner, at uint32
@@ -43,7 +43,7 @@ func newStatics(s *state.Snapshot) *statics {
 		add(z.GetSpec().GetDomain(), s.Records(z.GetMetadata().GetName()))
 	}
 	for p := range s.Pools() {
-		// Admitted records can be packed.
+		// Packing cannot fail for validated records.
 		if records, err := state.PackRecords(p.GetSpec().GetRecords()); err == nil {
 			add(s.Zone(s.ZoneName(p)).GetSpec().GetDomain(), records)
 		}
@@ -89,7 +89,7 @@ func (st *statics) name(p staticPlace) string {
 	return absoluteName(owner.records.NameAt(p.at), owner.domain)
 }
 
-// moved yields the addresses that point elsewhere afterwards.
+// moved yields the addresses whose PTR target differs in after.
 func (st *statics) moved(after *statics) iter.Seq[netip.Addr] {
 	return func(yield func(netip.Addr) bool) {
 		for b, a := st.places, after.places; len(b)+len(a) > 0; {

@@ -9,16 +9,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// turn is the next versions of all zones.
-type turn struct {
+// update holds the next versions of all zones.
+type update struct {
 	// versions are by origin; those that need signing are among the jobs.
 	versions map[string]version
 	jobs     []job
-	// same says that there are none: what is published is right.
+	// same is true if the published zones are already current.
 	same bool
 }
 
-// version is a new version of a zone and where it comes from.
+// version is a new version of a zone, with its predecessor and the names that may differ.
 type version struct {
 	from, zone *zone.Zone
 	names      []string
@@ -27,48 +27,48 @@ type version struct {
 // job is a zone to be signed.
 type job struct {
 	origin string
-	// former is the version that is answered until then, or nil.
+	// former is served until the job is done. It may be nil.
 	former *zone.Zone
-	// names is how many may have to be signed.
+	// names estimates how many names need signing.
 	names  int
 	signer Signer
 	sign   func(context.Context) (version, error)
 }
 
-// names is how many of all zones may have to be signed.
-func (t *turn) names() (n int) {
+// names estimates how many names need signing in all zones.
+func (t *update) names() (n int) {
 	for _, j := range t.jobs {
 		n += j.names
 	}
 	return n
 }
 
-// change makes the next versions out of the present ones. It returns nil if they have to be rebuilt in full.
-func (p *Publisher) change(s *state.Snapshot, serial uint32) (*turn, error) {
+// change derives the next versions from the current ones. It returns nil if a full rebuild is needed.
+func (p *Publisher) change(s *state.Snapshot, serial uint32) (*update, error) {
 	view := p.view
 	if view == nil {
 		return nil, nil
 	}
-	rows, ok := p.cfg.State.Changes(p.at, s)
-	if ok && len(rows) == 0 && serial == p.serial && view.layout.holds(s, p.cfg.Zones) {
-		return &turn{same: true}, nil
+	rows, ok := p.cfg.State.Changes(p.publication, s)
+	if ok && len(rows) == 0 && serial == p.serial && view.layout.validFor(s, p.cfg.Zones) {
+		return &update{same: true}, nil
 	}
 	if !ok {
 		return nil, nil
 	}
-	// Until the changes are made, the view is neither here nor there.
+	// track modifies the view, which is invalid until the changes are applied.
 	p.view = nil
 	tracker, ok := view.track(s, rows)
 	if !ok {
 		return nil, nil
 	}
 	changes := tracker.changes(p.zones)
-	view.rest()
+	view.releaseSnapshot()
 	if len(changes) == 0 && serial == p.serial {
 		p.view = view
-		return &turn{same: true}, nil
+		return &update{same: true}, nil
 	}
-	t := &turn{versions: make(map[string]version, len(p.zones))}
+	t := &update{versions: make(map[string]version, len(p.zones))}
 	for origin, from := range p.zones {
 		if from.Mode() == zone.Presigned {
 			p.resign(t, s, origin, from, serial, changes[origin])
@@ -84,15 +84,15 @@ func (p *Publisher) change(s *state.Snapshot, serial uint32) (*turn, error) {
 	return t, nil
 }
 
-// resign adds the next version of a signed zone to a turn.
-func (p *Publisher) resign(t *turn, s *state.Snapshot, origin string, from *zone.Zone, serial uint32, changes []zone.Change) {
+// resign adds a job that signs the changes of a zone.
+func (p *Publisher) resign(t *update, s *state.Snapshot, origin string, from *zone.Zone, serial uint32, changes []zone.Change) {
 	signer, err := p.cfg.Zones.Signing.Signer(s, origin)
 	if err != nil {
-		p.leave(origin, err)
+		p.omitZone(origin, err)
 		return
 	}
 	names := len(changes)
-	// Another signer has other keys or another time.
+	// A new signer has different keys or a new signing time, so any name may be affected.
 	if p.signers[origin] != signer {
 		names = from.Len()
 	}
@@ -118,9 +118,9 @@ func advance(from *zone.Zone, serial uint32, changes []zone.Change) (version, er
 }
 
 // build rebuilds all zones.
-func (p *Publisher) build(s *state.Snapshot) (*turn, error) {
+func (p *Publisher) build(s *state.Snapshot) (*update, error) {
 	view := newView(s, p.cfg.Zones)
-	t := &turn{versions: make(map[string]version, len(view.layout.zones))}
+	t := &update{versions: make(map[string]version, len(view.layout.zones))}
 	for _, c := range view.plan() {
 		z, err := zone.Build(c)
 		if err != nil {
@@ -132,23 +132,23 @@ func (p *Publisher) build(s *state.Snapshot) (*turn, error) {
 		}
 		t.versions[c.Origin] = version{from: p.zones[c.Origin], zone: z}
 	}
-	// Only signing can fail.
+	// Forget the failures and signers of zones that are no longer presigned.
 	unsigned := func(origin string) bool {
 		z := view.layout.zones[origin]
 		return z == nil || z.signing != zone.Presigned
 	}
 	maps.DeleteFunc(p.failed, func(origin string, _ bool) bool { return unsigned(origin) })
 	maps.DeleteFunc(p.signers, func(origin string, _ Signer) bool { return unsigned(origin) })
-	view.rest()
+	view.releaseSnapshot()
 	p.view = view
 	return t, nil
 }
 
-// sign adds a zone that was built to a turn, signed.
-func (p *Publisher) sign(t *turn, s *state.Snapshot, origin string, plain *zone.Zone) {
+// sign adds a job that signs a rebuilt zone.
+func (p *Publisher) sign(t *update, s *state.Snapshot, origin string, plain *zone.Zone) {
 	signer, err := p.cfg.Zones.Signing.Signer(s, origin)
 	if err != nil {
-		p.leave(origin, err)
+		p.omitZone(origin, err)
 		return
 	}
 	former := p.zones[origin]

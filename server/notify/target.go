@@ -16,8 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Parse reads a target: an http or https URL, which gets a POST, or mailto:ADDRESS, for which sendmail(8) of the server's host is
-// called.
+// Parse parses a target: an http or https URL to POST to, or mailto:ADDRESS, which uses sendmail(8) on the server's host.
 func Parse(text string) (Target, error) {
 	u, err := url.Parse(text)
 	if err == nil {
@@ -33,7 +32,7 @@ func Parse(text string) (Target, error) {
 		}
 	}
 	// The text may hold a secret.
-	return nil, errs.New(errs.Invalid, "cannot use a target of notices").WithHint("give https://HOST/PATH or mailto:NAME@DOMAIN")
+	return nil, errs.New(errs.Invalid, "invalid notification target").WithHint("give https://HOST/PATH or mailto:NAME@DOMAIN")
 }
 
 // webhook posts JSON. Chat services show its field text; the others are for programs.
@@ -42,7 +41,7 @@ type webhook struct {
 	client *http.Client
 }
 
-// String leaves out the path, which is a secret of many services.
+// String omits the path, which is the credential in many chat services.
 func (w webhook) String() string { return w.u.Scheme + "://" + w.u.Host }
 
 type body struct {
@@ -85,7 +84,7 @@ func (w webhook) Send(ctx context.Context, n Notice) error {
 	return nil
 }
 
-// mailbox gets mail by way of the host's own mail system.
+// mailbox sends mail through the host's sendmail.
 type mailbox struct{ to, sendmail string }
 
 func (m mailbox) String() string { return "mailto:" + m.to }
@@ -96,7 +95,7 @@ func (m mailbox) Send(ctx context.Context, n Notice) error {
 	cmd := exec.CommandContext(ctx, m.sendmail, "-i", "--", m.to)
 	cmd.Stdin = strings.NewReader(message)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return errs.New(errs.Unavailable, "sendmail did not take the mail to %s: %w: %s", m.to, err, bytes.TrimSpace(out))
+		return errs.New(errs.Unavailable, "sendmail did not accept the mail to %s: %w: %s", m.to, err, bytes.TrimSpace(out))
 	}
 	return nil
 }

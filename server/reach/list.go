@@ -11,20 +11,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Max bounds an answer of [List].
+// Max bounds the rows that [List] returns.
 const Max = 10_000
 
-// source is somebody who may connect, and a packet of theirs.
+// source is a named origin of connections, with a representative packet.
 type source struct {
 	name string
 	firewall.Packet
 }
 
-// List answers who may reach whom on what. It has kind NotFound where a pool of the question does not exist, and Exhausted where
-// the answer has more than [Max] lines.
+// List returns which sources can reach which ports of which pools. The error is of kind NotFound for an unknown pool or source, and
+// Exhausted for more than [Max] rows.
 func List(s *state.Snapshot, q *provisionrv1.ListReachRequest) ([]*provisionrv1.Reach, error) {
 	if q.GetTo() != "" && s.Pool(q.GetTo()) == nil {
-		return nil, errs.New(errs.NotFound, "cannot find pool %q", q.GetTo()).WithHint("`provisionr get pools` has them")
+		return nil, errs.New(errs.NotFound, "cannot find pool %q", q.GetTo()).WithHint("`provisionr get pools` lists them")
 	}
 	var all []*provisionrv1.Reach
 	known := q.GetFrom() == ""
@@ -50,13 +50,13 @@ func List(s *state.Snapshot, q *provisionrv1.ListReachRequest) ([]*provisionrv1.
 	return all, nil
 }
 
-// target is a pool that is reached.
+// target is a destination pool.
 type target struct {
 	name   string
 	world  firewall.World
 	own    firewall.Own
 	policy firewall.Policy
-	// cloud says that there is a group in front of the machines, and group what it lets in.
+	// cloud is true if a cloud firewall is in front of the machines, and group holds its rules.
 	cloud bool
 	group []firewall.Allow
 	// vpn is the range of the pool's Vpn.
@@ -79,18 +79,18 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	return t, nil
 }
 
-// outside are addresses that nobody has (RFC 5737): those that no rule names stand for the rest of the world.
+// outside are documentation addresses (RFC 5737). The first that no rule matches represents the rest of the world.
 var outside = []string{"198.51.100.1", "203.0.113.1", "192.0.2.1", "198.51.100.254", "203.0.113.254", "192.0.2.254"}
 
-// sources returns who may connect, or the one that is asked for.
+// sources returns all sources, or only those that match wanted.
 func (t *target) sources(wanted string) []source {
 	if a, err := netip.ParseAddr(wanted); err == nil {
-		return []source{{wanted, t.holder(a.Unmap())}}
+		return []source{{wanted, t.packetFrom(a.Unmap())}}
 	}
 	if pool, index := firewall.SplitSlot(wanted); index > 0 {
 		for _, h := range t.world.Machines(pool) {
 			if h.Slot == wanted {
-				return []source{{wanted, t.holder(h.Addresses[0])}}
+				return []source{{wanted, t.packetFrom(h.Addresses[0])}}
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func (t *target) sources(wanted string) []source {
 		}
 	}
 	unnamed := func(a netip.Addr) bool {
-		return !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(a) }) && t.holder(a).Pool == ""
+		return !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(a) }) && t.packetFrom(a).Pool == ""
 	}
 	if t.world.Network.IsValid() {
 		for a, left := t.world.Network.Addr().Next(), 1024; t.world.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
@@ -122,12 +122,12 @@ func (t *target) sources(wanted string) []source {
 		}
 	}
 	for _, r := range ranges {
-		all = append(all, source{firewall.Source{Kind: firewall.Range, Range: r}.String(), t.holder(r.Addr())})
+		all = append(all, source{firewall.Source{Kind: firewall.Range, Range: r}.String(), t.packetFrom(r.Addr())})
 	}
 	return slices.DeleteFunc(all, func(from source) bool { return wanted != "" && wanted != from.name && wanted != from.Pool })
 }
 
-// ranges are those that rules name.
+// ranges returns the address ranges that the rules mention.
 func (t *target) ranges() (all []netip.Prefix) {
 	for _, r := range t.policy {
 		for _, s := range r.From {
@@ -139,7 +139,7 @@ func (t *target) ranges() (all []netip.Prefix) {
 	return all
 }
 
-// members returns a pool as one source, or each of its machines where rules may tell them apart.
+// members returns a pool as one source, or its machines separately if the rules treat them differently.
 func (t *target) members(p firewall.Peer, apart bool) []source {
 	apart = apart || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
 		return slices.ContainsFunc(r.From, func(s firewall.Source) bool { return s.Kind == firewall.Machine })
@@ -156,7 +156,7 @@ func (t *target) members(p firewall.Peer, apart bool) []source {
 	return all
 }
 
-// differ reports whether the rules that name single machines or ranges tell some of these apart.
+// differ reports whether a rule for a single machine or range matches only some of the sources.
 func (t *target) differ(all []source) bool {
 	for _, r := range t.policy {
 		for _, s := range r.From {
@@ -172,8 +172,8 @@ func (t *target) differ(all []source) bool {
 	return false
 }
 
-// holder is a packet from the owner of an address.
-func (t *target) holder(a netip.Addr) firewall.Packet {
+// packetFrom returns a packet from an address, attributed to the machine that has it, if any.
+func (t *target) packetFrom(a netip.Addr) firewall.Packet {
 	for _, p := range t.world.Peers() {
 		for _, h := range t.world.Machines(p.Name) {
 			if slices.Contains(h.Addresses, a) {
@@ -184,7 +184,7 @@ func (t *target) holder(a netip.Addr) firewall.Packet {
 	return firewall.Packet{From: a, VPN: t.vpn.IsValid() && t.vpn.Contains(a)}
 }
 
-// reached says what a source reaches.
+// reached returns the open port ranges for a source, or the verdict for the requested port.
 func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
 	for _, protocol := range []firewall.Protocol{firewall.TCP, firewall.UDP} {
 		if wanted := q.GetProtocol(); wanted != "" && wanted != string(protocol) || wanted == "" && q.GetPort() != 0 && protocol != firewall.TCP {

@@ -1,5 +1,4 @@
-// Package reach says who may reach the machines of a pool, from the state: what the words of firewall rules stand for, and what
-// the rules come to.
+// Package reach resolves the sources that firewall rules name against the state, and computes who can reach a pool's machines.
 package reach
 
 import (
@@ -14,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Of returns what the rules of a pool are made from: its firewall, and what the product needs.
+// Of returns a pool's firewall, and the inputs of the rules that Provisionr adds for its own traffic.
 func Of(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network) (firewall.Firewall, firewall.Own, error) {
 	f, err := firewall.Parse(pool.GetSpec().GetFirewall())
 	own := firewall.Own{Servers: Servers(s, network.GetMetadata().GetName())}
@@ -24,7 +23,7 @@ func Of(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Networ
 	return f, own, err
 }
 
-// World says what the words of a pool's rules stand for. The pool, and its network, may be proposed ones.
+// World resolves the names in a pool's rules. The pool and its network need not be stored yet.
 func World(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network) firewall.World {
 	name := pool.GetMetadata().GetName()
 	peer := func(p *provisionrv1.Pool) firewall.Peer {
@@ -69,7 +68,7 @@ func World(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Net
 	}
 }
 
-// addressesOf returns all that packets of a machine may come from.
+// addressesOf returns all source addresses of a machine.
 func addressesOf(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 	addresses := dnszone.Addresses(s, m)
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
@@ -89,8 +88,8 @@ func rangeOf(n *provisionrv1.Network) netip.Prefix {
 	return prefix.Masked()
 }
 
-// Servers returns where the connections of members come from, as far as their records tell it, for machines of a network: what
-// they are called there, and the addresses that agents and other members reach them at.
+// Servers returns the known source addresses of members for the machines of a network: their addresses in that network, and their agent,
+// Raft and API addresses.
 func Servers(s *state.Snapshot, network string) []netip.Prefix {
 	var found []netip.Prefix
 	for m := range s.Members() {

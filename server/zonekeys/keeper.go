@@ -24,7 +24,7 @@ type State interface {
 	Watch(tables ...state.Table) <-chan struct{}
 }
 
-// Sealer seals and opens what is encrypted in the state. Package ca has the one.
+// Sealer encrypts and decrypts values in the state. ca.CA implements it.
 type Sealer interface {
 	SealZoneKey(name string, private []byte) (ciphertext []byte, keyVersion uint64, err error)
 	OpenZoneKey(k *provisionrv1.ZoneKey) ([]byte, error)
@@ -43,16 +43,16 @@ type Config struct {
 	Now func() time.Time
 }
 
-// Keeper has the keys of zones. Its methods may be called concurrently. It is a dnszone.Signing.
+// Keeper manages the keys of zones and implements dnszone.Signing. It is safe for concurrent use.
 type Keeper struct {
 	cfg Config
 
 	mu sync.Mutex
-	// opened are private keys by name, signers and policies by origin: see their users.
+	// Caches: private keys by name, signers by origin, and policies by zone object.
 	opened   map[string]*dnssec.Key
 	signers  map[string]signer
 	policies map[string]policy
-	// pruneAt is how many opened keys have those of removed rows looked for.
+	// pruneAt is the size of opened at which removed keys are evicted.
 	pruneAt int
 }
 
@@ -70,30 +70,30 @@ func New(c Config) (*Keeper, error) {
 }
 
 const (
-	// pause is the least time between two looks at the state: every change of a name may be one of the networks, too.
-	pause = 5 * time.Second
-	// retry is after how long what failed is tried again.
-	retry = 10 * time.Second
-	// longest is the longest time between two looks: clocks are set.
-	longest = time.Hour
+	// minInterval limits how often the state is checked, since every change of a name wakes the loop.
+	minInterval = 5 * time.Second
+	// retryDelay follows a failure.
+	retryDelay = 10 * time.Second
+	// maxInterval bounds the time between checks, because the clock may be stepped.
+	maxInterval = time.Hour
 )
 
-// Keep keeps the keys in step with the zones and the time, until ctx ends, whose error it returns. It is for the leader.
+// Keep creates, refreshes and removes keys until ctx ends, and returns its error. Only the leader may call it.
 func (k *Keeper) Keep(ctx context.Context) error {
 	unsigned := map[string]time.Time{}
 	for {
 		changed := k.cfg.State.Watch(state.TableZoneKeys, state.TableZones, state.TableNetworks, state.TableCluster)
 		now := k.cfg.Now()
 		p := planOf(k.cfg.State.Read(), now, unsigned)
-		wait := longest
+		wait := maxInterval
 		if !p.next.IsZero() {
-			wait = max(min(p.next.Sub(now), longest), time.Second)
+			wait = max(min(p.next.Sub(now), maxInterval), time.Second)
 		}
-		if err := k.carryOut(ctx, p, now); err != nil && ctx.Err() == nil {
+		if err := k.execute(ctx, p, now); err != nil && ctx.Err() == nil {
 			if !errs.Is(err, errs.Conflict) {
 				k.cfg.Logger.Warn("cannot keep the dnssec keys; trying again", "err", err)
 			}
-			wait = retry
+			wait = retryDelay
 		}
 		select {
 		case <-ctx.Done():
@@ -105,14 +105,13 @@ func (k *Keeper) Keep(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(pause):
+		case <-time.After(minInterval):
 		}
 	}
 }
 
-// carryOut does what a plan says until ctx ends: the keys that there are first, whose signatures expire. What fails keeps
-// nothing else from being done.
-func (k *Keeper) carryOut(ctx context.Context, p plan, now time.Time) error {
+// execute carries out a plan and continues past failures. Existing keys come first, because their signatures expire.
+func (k *Keeper) execute(ctx context.Context, p plan, now time.Time) error {
 	var failed, raced error
 	note := func(err error) {
 		if errs.Is(err, errs.Conflict) {
@@ -131,7 +130,7 @@ func (k *Keeper) carryOut(ctx context.Context, p plan, now time.Time) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		note(k.first(ctx, origin, now))
+		note(k.createFirstKey(ctx, origin, now))
 	}
 	if failed != nil {
 		return failed
@@ -139,8 +138,7 @@ func (k *Keeper) carryOut(ctx context.Context, p plan, now time.Time) error {
 	return raced
 }
 
-// first makes the first key of an origin.
-func (k *Keeper) first(ctx context.Context, origin string, now time.Time) error {
+func (k *Keeper) createFirstKey(ctx context.Context, origin string, now time.Time) error {
 	command, err := k.generate(k.cfg.State.Read(), origin, state.KeyActive, now)
 	if err != nil {
 		return err
@@ -184,10 +182,10 @@ func put(row *provisionrv1.ZoneKey) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutZoneKey{PutZoneKey: &raftlogv1.PutZoneKey{Key: row}}}
 }
 
-// plain returns an origin as the state has it.
-func plain(origin string) string { return strings.ToLower(strings.TrimSuffix(origin, ".")) }
+// canonical returns an origin in its stored form.
+func canonical(origin string) string { return strings.ToLower(strings.TrimSuffix(origin, ".")) }
 
-// keysOf returns the keys of an origin, which are rows of the store.
+// keysOf returns an origin's keys. They are shared with the store and must not be modified.
 func keysOf(s *state.Snapshot, origin string) []*provisionrv1.ZoneKey {
 	return slices.Collect(s.ZoneKeysOf(origin))
 }

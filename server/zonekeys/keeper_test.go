@@ -22,12 +22,12 @@ func TestFirstKeys(t *testing.T) {
 			t.Fatalf("%d keys of a zone that is not signed", n)
 		}
 		w.sign("presigned")
-		time.Sleep(2 * pause)
+		time.Sleep(2 * minInterval)
 		w.only(domain, state.KeyActive)
 		first := w.only(reverse, state.KeyActive)
 		// A further network has a further reverse zone.
 		w.apply(network("second", "10.0.1.0/24"))
-		time.Sleep(2 * pause)
+		time.Sleep(2 * minInterval)
 		w.only("1.0.10.in-addr.arpa", state.KeyActive)
 		if got := w.only(reverse, state.KeyActive); got != first {
 			t.Error("the first reverse zone has another key")
@@ -45,11 +45,11 @@ func TestSigningTimes(t *testing.T) {
 				w := newWorld(t)
 				w.sign(mode)
 				stop := w.keep()
-				time.Sleep(2 * pause)
+				time.Sleep(2 * minInterval)
 				before := w.store.Read().Version().GetIndex()
 				for range 14 * 24 * 4 {
 					time.Sleep(15 * time.Minute)
-					if age := w.age(domain); age > most+2*pause {
+					if age := w.age(domain); age > most+2*minInterval {
 						t.Fatalf("signed %s ago", age)
 					}
 				}
@@ -72,7 +72,7 @@ func TestClockSetBack(t *testing.T) {
 		ctx := t.Context()
 		step := func() {
 			p := planOf(w.store.Read(), w.keeper.cfg.Now(), map[string]time.Time{})
-			if err := w.keeper.carryOut(ctx, p, w.keeper.cfg.Now()); err != nil {
+			if err := w.keeper.execute(ctx, p, w.keeper.cfg.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -101,7 +101,7 @@ func TestRollover(t *testing.T) {
 			t.Fatalf("roll before the first key: %v", err)
 		}
 		stop := w.keep()
-		time.Sleep(2 * pause)
+		time.Sleep(2 * minInterval)
 		old := w.only(domain, state.KeyActive)
 		roll := func() error {
 			command, err := w.keeper.Roll(w.store.Read(), "Provisionr.Internal.")
@@ -149,9 +149,9 @@ func TestRollover(t *testing.T) {
 		if next := w.next(old.GetTag()); !strings.HasPrefix(next, "remove its DS record from the parent zone; it is removed after") {
 			t.Errorf("next: %s", next)
 		}
-		time.Sleep(dnssec.Timing{TTL: 300 * time.Second, DS: parents}.Retire() - time.Minute)
+		time.Sleep(dnssec.Timing{TTL: 300 * time.Second, DS: parentTTL}.Retire() - time.Minute)
 		w.only(domain, state.KeyRetired)
-		time.Sleep(time.Minute + longest)
+		time.Sleep(time.Minute + maxInterval)
 		if got := w.states(domain); got != "active" {
 			t.Errorf("keys %s", got)
 		}
@@ -174,7 +174,7 @@ func TestUnsignedZones(t *testing.T) {
 		w := newWorld(t)
 		w.sign("presigned")
 		stop := w.keep()
-		time.Sleep(2 * pause)
+		time.Sleep(2 * minInterval)
 		first := w.only(domain, state.KeyActive).GetTag()
 		w.sign("off")
 		time.Sleep(grace - time.Hour)
@@ -187,7 +187,7 @@ func TestUnsignedZones(t *testing.T) {
 			t.Errorf("key %d is gone", first)
 		}
 		w.sign("off")
-		time.Sleep(grace + longest)
+		time.Sleep(grace + maxInterval)
 		if got := w.states(domain) + w.states(reverse); got != "" {
 			t.Errorf("keys %s", got)
 		}
@@ -208,7 +208,7 @@ func TestKeepGoesOn(t *testing.T) {
 			return w.put(ctx, c)
 		}
 		stop := w.keep()
-		time.Sleep(5 * retry)
+		time.Sleep(5 * retryDelay)
 		w.only(domain, state.KeyActive)
 		stop()
 		if !strings.Contains(w.log.String(), "no leader") {
@@ -220,7 +220,7 @@ func TestKeepGoesOn(t *testing.T) {
 func TestListTellsNothingPrivate(t *testing.T) {
 	w := newWorld(t)
 	w.sign("presigned")
-	if err := w.keeper.carryOut(t.Context(), planOf(w.store.Read(), time.Now(), map[string]time.Time{}), time.Now()); err != nil {
+	if err := w.keeper.execute(t.Context(), planOf(w.store.Read(), time.Now(), map[string]time.Time{}), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	all, one := w.keeper.List(w.store.Read(), ""), w.keeper.List(w.store.Read(), "Provisionr.Internal.")
@@ -255,11 +255,11 @@ func TestCarryOutGoesOn(t *testing.T) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveZoneKey{RemoveZoneKey: &raftlogv1.RemoveZoneKey{Name: name}}}
 	}
 	p := plan{make: []string{domain}, commands: []*raftlogv1.Command{remove("a"), remove("b")}}
-	err := w.keeper.carryOut(ctx, p, time.Now())
+	err := w.keeper.execute(ctx, p, time.Now())
 	if strings.Join(got, " ") != "a b first" || err == nil || !strings.Contains(err.Error(), "no a") || !strings.Contains(err.Error(), "no first") {
 		t.Errorf("done %q: %v", got, err)
 	}
-	if err := w.keeper.carryOut(ctx, p, time.Now()); err != context.Canceled || len(got) != 5 {
+	if err := w.keeper.execute(ctx, p, time.Now()); err != context.Canceled || len(got) != 5 {
 		t.Errorf("done %q: %v", got, err)
 	}
 }

@@ -15,16 +15,15 @@ import (
 )
 
 const (
-	// parents is the longest that parents let their DS records be remembered.
-	parents = 48 * time.Hour
-	// grace is how long the keys of a zone are kept that is not signed any more: who turns it on again meanwhile has the key
-	// whose DS record the parent has.
+	// parentTTL is the longest TTL that parent zones give DS records.
+	parentTTL = 48 * time.Hour
+	// grace is how long a zone keeps its keys after signing is turned off, so that turning it on again matches the parent's DS record.
 	grace = 48 * time.Hour
-	// unknownTTL stands for that of a zone that is not signed any more: the largest that a zone can have.
+	// unknownTTL, the largest possible TTL, is assumed for a zone that is no longer signed.
 	unknownTTL = 24 * time.Hour
 )
 
-// plan is what there is to do, in order, and when to look again; a zero time stands for no known one.
+// plan lists the work that is due. next is when more will be, or zero if nothing is scheduled.
 type plan struct {
 	// make are origins that need their first key.
 	make     []string
@@ -32,14 +31,14 @@ type plan struct {
 	next     time.Time
 }
 
-func (p *plan) at(t time.Time) {
+func (p *plan) wakeAt(t time.Time) {
 	if p.next.IsZero() || t.Before(p.next) {
 		p.next = t
 	}
 }
 
-// planOf decides what the keys need at a time. Unsigned has since when an origin with keys was seen not to be signed; it is
-// brought up to date.
+// planOf decides which keys to create, refresh and remove. It updates unsigned, which records since when each origin that has keys has not
+// been signed.
 func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p plan) {
 	signed := map[string]dnszone.SignedZone{}
 	for _, z := range dnszone.Signed(s) {
@@ -53,14 +52,14 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 	for k := range s.ZoneKeys() {
 		z, ok := signed[k.GetOrigin()]
 		if with[k.GetOrigin()] = true; !ok {
-			p.forgotten(k, now, unsigned)
+			p.removeAfterGrace(k, now, unsigned)
 			continue
 		}
 		switch k.GetState() {
 		case state.KeyActive:
 			p.sign(k, z.Mode, now)
 		case state.KeyRetired:
-			p.remove(k, goesAt(k, z.TTL), now)
+			p.remove(k, removableAt(k, z.TTL), now)
 		}
 	}
 	for origin := range unsigned {
@@ -71,22 +70,21 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 	return p
 }
 
-// goesAt is when a retired key is not needed any more.
-func goesAt(k *provisionrv1.ZoneKey, ttl time.Duration) time.Time {
-	return k.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl, DS: parents}.Retire())
+// removableAt returns when a retired key is no longer needed.
+func removableAt(k *provisionrv1.ZoneKey, ttl time.Duration) time.Time {
+	return k.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl, DS: parentTTL}.Retire())
 }
 
-// sign moves the signing time of a zone on. Where signatures are made when asked for, it only must not be too old for the zone
-// to be signed otherwise.
+// sign advances a zone's signing time. For online signing, the time only has to stay recent enough for a switch to presigning.
 func (p *plan) sign(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
 	signed := k.GetSigned().AsTime()
 	step := dnssec.Tick
 	if mode == zone.Online {
 		step = dnssec.Interval
 	}
-	// A time from the future is one of a clock that was set since.
+	// A signing time in the future means that the clock was set back.
 	if due := signed.Truncate(dnssec.Tick).Add(step); now.Before(due) && signed.Before(now.Add(dnssec.Tick)) {
-		p.at(due)
+		p.wakeAt(due)
 		return
 	}
 	again := proto.CloneOf(k)
@@ -94,7 +92,7 @@ func (p *plan) sign(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
 	p.commands = append(p.commands, put(again))
 }
 
-func (p *plan) forgotten(k *provisionrv1.ZoneKey, now time.Time, unsigned map[string]time.Time) {
+func (p *plan) removeAfterGrace(k *provisionrv1.ZoneKey, now time.Time, unsigned map[string]time.Time) {
 	since, seen := unsigned[k.GetOrigin()]
 	if !seen {
 		since = now
@@ -105,7 +103,7 @@ func (p *plan) forgotten(k *provisionrv1.ZoneKey, now time.Time, unsigned map[st
 
 func (p *plan) remove(k *provisionrv1.ZoneKey, after, now time.Time) {
 	if now.Before(after) {
-		p.at(after)
+		p.wakeAt(after)
 		return
 	}
 	p.commands = append(p.commands, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveZoneKey{

@@ -15,19 +15,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Roll returns the command that publishes a new key of an origin. It is refused, when it is applied, where one is published
-// already: so a request that is repeated has its first result.
+// Roll returns the command that publishes a new key. The state machine, not Roll, refuses a second published key, so that a retried request
+// gets its original result.
 func (k *Keeper) Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, error) {
-	origin = plain(origin)
+	origin = canonical(origin)
 	if s.ActiveZoneKey(origin) == nil {
 		return nil, noKeys(s, origin)
 	}
 	return k.generate(s, origin, state.KeyPublished, k.cfg.Now())
 }
 
-// Activate returns the command that has a published key sign. A key that some resolver cannot know yet is refused.
+// Activate returns the command that starts signing with a published key. It fails until the key has propagated to all resolvers.
 func (k *Keeper) Activate(s *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error) {
-	origin = plain(origin)
+	origin = canonical(origin)
 	row := s.ZoneKey(state.ZoneKeyName(origin, tag))
 	if row == nil {
 		if s.ActiveZoneKey(origin) == nil {
@@ -40,12 +40,12 @@ func (k *Keeper) Activate(s *state.Snapshot, origin string, tag uint32) (*raftlo
 	case state.KeyActive:
 	case state.KeyPublished:
 		if ready := readyAt(row, ttls(s)); now.Before(ready) {
-			return nil, errs.New(errs.Conflict, "key %d of zone %s is too new: resolvers may not know it before %s", tag, origin, text(ready)).
+			return nil, errs.New(errs.Conflict, "key %d of zone %s is too new: resolvers may not know it before %s", tag, origin, formatTime(ready)).
 				WithHint("wait for it: signatures that a resolver cannot check make the zone unreachable")
 		}
 		again.State, again.Signed = state.KeyActive, timestamppb.New(now)
 	default:
-		return nil, errs.New(errs.Conflict, "key %d of zone %s is %s: it does not come back", tag, origin, row.GetState()).
+		return nil, errs.New(errs.Conflict, "key %d of zone %s is %s and cannot be activated again", tag, origin, row.GetState()).
 			WithHint("make a new one: provisionr dns roll %s", origin)
 	}
 	return put(again), nil
@@ -63,7 +63,7 @@ func noKeys(s *state.Snapshot, origin string) error {
 // List returns the keys of an origin, or of all for an empty one, without their private parts.
 func (k *Keeper) List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyInfo {
 	var out []*provisionrv1.ZoneKeyInfo
-	origin = plain(origin)
+	origin = canonical(origin)
 	signed, now := ttls(s), k.cfg.Now()
 	for row := range s.ZoneKeys() {
 		if origin != "" && row.GetOrigin() != origin {
@@ -80,7 +80,7 @@ func (k *Keeper) List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyI
 	return out
 }
 
-// ttls are those of the signed zones, by origin.
+// ttls returns the TTLs of the signed zones, by origin.
 func ttls(s *state.Snapshot) map[string]time.Duration {
 	out := map[string]time.Duration{}
 	for _, z := range dnszone.Signed(s) {
@@ -89,7 +89,7 @@ func ttls(s *state.Snapshot) map[string]time.Duration {
 	return out
 }
 
-// readyAt is when every resolver can know a published key.
+// readyAt returns when a published key has propagated to all resolvers.
 func readyAt(row *provisionrv1.ZoneKey, signed map[string]time.Duration) time.Time {
 	ttl, ok := signed[row.GetOrigin()]
 	if !ok {
@@ -98,7 +98,7 @@ func readyAt(row *provisionrv1.ZoneKey, signed map[string]time.Duration) time.Ti
 	return row.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl}.Publish())
 }
 
-// next says what happens to a key next.
+// next describes a key's next step.
 func next(row *provisionrv1.ZoneKey, signed map[string]time.Duration, now time.Time) string {
 	ttl, ok := signed[row.GetOrigin()]
 	if !ok {
@@ -108,18 +108,18 @@ func next(row *provisionrv1.ZoneKey, signed map[string]time.Duration, now time.T
 	case state.KeyPublished:
 		activate := fmt.Sprintf("provisionr dns activate %s %d", row.GetOrigin(), row.GetTag())
 		if ready := readyAt(row, signed); now.Before(ready) {
-			return fmt.Sprintf("add its DS record to the parent zone; not before %s: %s", text(ready), activate)
+			return fmt.Sprintf("add its DS record to the parent zone; not before %s: %s", formatTime(ready), activate)
 		}
 		return "when the parent zone has its DS record: " + activate
 	case state.KeyActive:
 		return "signs"
 	case state.KeyRetired:
-		return fmt.Sprintf("remove its DS record from the parent zone; it is removed after %s", text(goesAt(row, ttl)))
+		return fmt.Sprintf("remove its DS record from the parent zone; it is removed after %s", formatTime(removableAt(row, ttl)))
 	}
 	return ""
 }
 
-// text writes a time to the minute, which is not before it.
-func text(t time.Time) string {
+// formatTime rounds a time up to the minute.
+func formatTime(t time.Time) string {
 	return t.Add(time.Minute - 1).Truncate(time.Minute).UTC().Format("2006-01-02 15:04 MST")
 }

@@ -19,7 +19,7 @@ import (
 
 var _ dnszone.Signing = (*Keeper)(nil)
 
-// signer is a zone's signer and the rows that it was made of: a row that changes is another one.
+// signer caches a zone's signer with the key rows that it was built from. Rows are immutable, so comparing pointers detects changes.
 type signer struct {
 	rows []*provisionrv1.ZoneKey
 	*dnssec.Signer
@@ -27,7 +27,7 @@ type signer struct {
 
 // Mode implements dnszone.Signing: a zone without an active key is not signed.
 func (k *Keeper) Mode(s *state.Snapshot, origin string, wanted zone.Signing) zone.Signing {
-	if s.ActiveZoneKey(plain(origin)) == nil {
+	if s.ActiveZoneKey(canonical(origin)) == nil {
 		return zone.Unsigned
 	}
 	return wanted
@@ -35,7 +35,7 @@ func (k *Keeper) Mode(s *state.Snapshot, origin string, wanted zone.Signing) zon
 
 // Signer implements dnszone.Signing.
 func (k *Keeper) Signer(s *state.Snapshot, origin string) (dnszone.Signer, error) {
-	origin = plain(origin)
+	origin = canonical(origin)
 	rows := keysOf(s, origin)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -58,10 +58,10 @@ func (k *Keeper) Signer(s *state.Snapshot, origin string) (dnszone.Signer, error
 
 // progress logs each quarter of the signing of a large zone.
 func (k *Keeper) progress(origin string) func(done, total int) {
-	var told atomic.Int64
+	var logged atomic.Int64
 	return func(done, total int) {
 		quarter := int64(4 * done / max(total, 1))
-		if before := told.Load(); quarter != before && told.CompareAndSwap(before, quarter) {
+		if before := logged.Load(); quarter != before && logged.CompareAndSwap(before, quarter) {
 			k.cfg.Logger.Info("signing dns zone", "zone", origin, "names", done, "of", total)
 		}
 	}
@@ -69,7 +69,7 @@ func (k *Keeper) progress(origin string) func(done, total int) {
 
 // Keys implements dnszone.Signing. It needs no private keys.
 func (k *Keeper) Keys(s *state.Snapshot, origin string) []zone.Record {
-	origin = plain(origin)
+	origin = canonical(origin)
 	var states []dnssec.KeyState
 	for _, row := range keysOf(s, origin) {
 		st, err := dnssec.ParseState(row.GetState())
@@ -83,7 +83,7 @@ func (k *Keeper) Keys(s *state.Snapshot, origin string) []zone.Record {
 	return dnssec.KeyRecords(origin, states)
 }
 
-// open returns the keys of rows with their private parts. The mutex is held.
+// open decrypts keys. The caller holds mu.
 func (k *Keeper) open(s *state.Snapshot, rows []*provisionrv1.ZoneKey) ([]dnssec.KeyState, error) {
 	states := make([]dnssec.KeyState, 0, len(rows))
 	for _, row := range rows {
@@ -124,7 +124,7 @@ func (k *Keeper) openOne(s *state.Snapshot, row *provisionrv1.ZoneKey) (*dnssec.
 	return key, nil
 }
 
-// prune lets go of what belongs to keys that are removed.
+// prune evicts removed keys and their signers from the caches.
 func (k *Keeper) prune(s *state.Snapshot) {
 	for name := range k.opened {
 		if s.ZoneKey(name) == nil {
@@ -139,13 +139,13 @@ func (k *Keeper) prune(s *state.Snapshot) {
 	k.pruneAt = 2*len(k.opened) + 64
 }
 
-// OnlineSigner signs answers when they are asked for: dnssec.Online does.
+// OnlineSigner signs responses at query time. dnssec.Online implements it.
 type OnlineSigner interface {
 	SetKeys(keys []dnssec.KeyState) error
 }
 
-// Follow gives the keys of zones to a server that signs answers, at once and after each change, until ctx ends, which is not an
-// error. While no zone is signed that way it has none. A key that cannot be opened is tried again: what opens it may come later.
+// Follow keeps an online signer's keys current, and returns nil when ctx ends. The signer gets no keys while no zone is signed online. A
+// key that cannot be decrypted is retried, because the data key may arrive later.
 func (k *Keeper) Follow(ctx context.Context, online OnlineSigner) error {
 	failed := map[string]bool{}
 	for {
@@ -162,19 +162,18 @@ func (k *Keeper) Follow(ctx context.Context, online OnlineSigner) error {
 			}
 			continue
 		}
-		if !k.await(ctx, changed, s.SealedKey()) {
+		if !k.awaitRetry(ctx, changed, s.SealedKey()) {
 			return nil
 		}
 	}
 }
 
-// await returns after what failed may work: after a change, with another data key, or after a while. It reports false when
-// ctx ends.
-func (k *Keeper) await(ctx context.Context, changed <-chan struct{}, sealed *raftlogv1.SealedKey) bool {
-	again := time.NewTimer(retry)
+// awaitRetry waits for a change of keys or zones, a new data key, or the retry delay. It returns false when ctx ends.
+func (k *Keeper) awaitRetry(ctx context.Context, changed <-chan struct{}, sealed *raftlogv1.SealedKey) bool {
+	again := time.NewTimer(retryDelay)
 	defer again.Stop()
 	for {
-		// Every change of a name is one of the cluster, too.
+		// Every change of a name also wakes this watch, so check that the data key differs.
 		cluster := k.cfg.State.Watch(state.TableCluster)
 		if k.cfg.State.Read().SealedKey() != sealed {
 			return true

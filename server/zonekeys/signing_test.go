@@ -26,7 +26,7 @@ func signed(t *testing.T, mode string) *world {
 
 func (w *world) step() {
 	w.t.Helper()
-	if err := w.keeper.carryOut(w.t.Context(), planOf(w.store.Read(), time.Now(), map[string]time.Time{}), time.Now()); err != nil {
+	if err := w.keeper.execute(w.t.Context(), planOf(w.store.Read(), time.Now(), map[string]time.Time{}), time.Now()); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -248,13 +248,13 @@ func TestFollowTriesAgain(t *testing.T) {
 		}
 		synctest.Wait()
 		w.breakAll(false, first)
-		if n := <-o.given; n != 1 || time.Since(begin) != 3*retry {
+		if n := <-o.given; n != 1 || time.Since(begin) != 3*retryDelay {
 			t.Errorf("%d keys after %s", n, time.Since(begin))
 		}
 		synctest.Wait()
 		w.breakAll(false, second)
 		w.putSealedKey(2)
-		if n := <-o.given; n != 2 || time.Since(begin) != 3*retry {
+		if n := <-o.given; n != 2 || time.Since(begin) != 3*retryDelay {
 			t.Errorf("%d keys after %s", n, time.Since(begin))
 		}
 		cancel()

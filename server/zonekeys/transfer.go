@@ -14,20 +14,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// policy is who may have copies of a zone, and the rows that say so.
+// policy caches a zone's transfer policy with the rows that it was built from.
 type policy struct {
 	zone    *provisionrv1.Zone
 	secrets []*provisionrv1.Secret
-	// sealed is what opens the secrets: it may come to this member later than they do.
+	// sealed is the data key, which may reach this member later than the secrets.
 	sealed *raftlogv1.SealedKey
 	transfer.Policy
 }
 
-// Policy says who may have copies of a zone now: what its object says, or for a reverse zone the default zone's. A key that
-// cannot be used is left out, and reported once.
+// Policy returns a zone's current transfer policy. Reverse zones use the default zone's. An unusable key is skipped and logged once.
 func (k *Keeper) Policy(origin string) transfer.Policy {
 	s := k.cfg.State.Read()
-	z := zoneOf(s, plain(origin))
+	z := zoneOf(s, canonical(origin))
 	if z.GetSpec().GetTransfer() == nil {
 		return transfer.Policy{}
 	}
@@ -49,10 +48,10 @@ func (k *Keeper) Policy(origin string) transfer.Policy {
 	return p.Policy
 }
 
-// maxPolicies bounds what is remembered of zones.
+// maxPolicies bounds the policy cache, which is cleared when full.
 const maxPolicies = 10000
 
-// zoneOf returns the zone object that says whom an origin is transferred to, or nil.
+// zoneOf returns the zone object that holds an origin's transfer settings, or nil.
 func zoneOf(s *state.Snapshot, origin string) *provisionrv1.Zone {
 	for z := range s.Zones() {
 		if z.GetSpec().GetDomain() == origin {
@@ -100,7 +99,7 @@ func (k *Keeper) policyOf(z *provisionrv1.Zone, secrets []*provisionrv1.Secret) 
 	return p
 }
 
-// transferKey makes a key of a Secret. Errors say nothing of its value.
+// transferKey builds a TSIG key from a Secret. Errors never contain the value.
 func (k *Keeper) transferKey(t *provisionrv1.TransferKey, secret *provisionrv1.Secret) (tsig.Key, error) {
 	if secret == nil {
 		return tsig.Key{}, errs.New(errs.NotFound, "secret %s does not exist", t.GetSecret()).WithHint("provisionr secret set %s", t.GetSecret())
