@@ -1,6 +1,7 @@
 package cloudinit
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"strconv"
@@ -38,10 +39,7 @@ type Network struct {
 
 // NetworkConfig returns a version 2 network-config. It disables DHCP and router advertisements, which the boot would wait for.
 func NetworkConfig(n Network) ([]byte, error) {
-	device := n.Interface
-	if device == "" {
-		device = "eth0"
-	}
+	device := cmp.Or(n.Interface, "eth0")
 	if len(device) > 15 || !idPattern.MatchString(device) {
 		return nil, errs.New(errs.Invalid, "cannot render network-config: invalid interface %q", device)
 	}

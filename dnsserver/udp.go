@@ -85,11 +85,9 @@ func (r *reader) run(ctx context.Context) {
 }
 
 func pause(ctx context.Context) {
-	timer := time.NewTimer(errorPause)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-time.After(errorPause):
 	}
 }
 

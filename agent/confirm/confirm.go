@@ -152,7 +152,7 @@ func (c *Confirmer) undoPending(ctx context.Context) error {
 	p, err := undo(ctx, c.Host, "the change could not be undone at once", rejectedFor)
 	if p != nil && err == nil {
 		c.Logger.Warn("undid a change that was not confirmed", "resource", p.Resource)
-		return c.disarm(ctx)
+		c.disarm(ctx)
 	}
 	return err
 }
@@ -196,7 +196,8 @@ func (c *Confirmer) markConfirmed(ctx context.Context, p *Pending) error {
 		return err
 	}
 	c.Logger.Info("change confirmed", "resource", p.Resource)
-	return c.disarm(ctx)
+	c.disarm(ctx)
+	return nil
 }
 
 // abort undoes the change, even while the agent is stopping. A nil verdict allows an immediate retry.
@@ -224,15 +225,15 @@ func (c *Confirmer) abort(ctx context.Context, p *Pending, rejection *Rejected) 
 	} else {
 		err = c.records.recordVerdict(p, rejection)
 	}
-	return errors.Join(err, c.disarm(ctx))
+	c.disarm(ctx)
+	return err
 }
 
 // disarm stops the watchdog. A failure is harmless, because no change is pending.
-func (c *Confirmer) disarm(ctx context.Context) error {
+func (c *Confirmer) disarm(ctx context.Context) {
 	if err := c.Timers.Disarm(ctx, Watchdog); err != nil {
 		c.Logger.Warn("cannot stop the watchdog, which will find nothing to do", "error", err)
 	}
-	return nil
 }
 
 // probePorts returns the observers that currently reach each port.
@@ -302,12 +303,10 @@ func (c *Confirmer) awaitReachable(ctx context.Context, required map[uint16]*age
 		if missing == "" {
 			return ""
 		}
-		timer := time.NewTimer(pause)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return missing
-		case <-timer.C:
+		case <-time.After(pause):
 		}
 	}
 }
@@ -327,10 +326,7 @@ func ReadStatus(h *host.Host) (s Status) {
 		s.Pending = p.Resource
 	}
 	if v, err := r.verdicts(); err == nil {
-		for name := range v.Confirmed {
-			s.Confirmed = append(s.Confirmed, name)
-		}
-		s.Rejected = v.Rejected
+		s.Confirmed, s.Rejected = slices.Sorted(maps.Keys(v.Confirmed)), v.Rejected
 	}
 	return s
 }

@@ -60,12 +60,10 @@ func serve(ctx context.Context, l net.Listener, machineID string) error {
 			}
 			return nil
 		case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ECONNABORTED):
-			timer := time.NewTimer(pause / 10)
 			select {
 			case <-ctx.Done():
-			case <-timer.C:
+			case <-time.After(pause / 10):
 			}
-			timer.Stop()
 			continue
 		case err != nil:
 			return fmt.Errorf("cannot accept callers: %w", err)

@@ -40,9 +40,7 @@ func Exchange(ctx context.Context, network, server string, query []byte) ([]byte
 	defer stop()
 	defer func() { _ = conn.Close() }()
 	own := slices.Clone(query)
-	if _, err := rand.Read(own[:2]); err != nil {
-		return nil, err
-	}
+	rand.Read(own[:2])
 	exchange := overUDP
 	if network == "tcp" {
 		exchange = overTCP

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -69,12 +70,8 @@ func Open(c Config) (*Identity, error) {
 	if c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot open identity: a logger is required")
 	}
-	if c.Bootstrap == "" {
-		c.Bootstrap = "/etc/provisionr/bootstrap.json"
-	}
-	if c.Dir == "" {
-		c.Dir = "/var/lib/provisionr-agent/identity"
-	}
+	c.Bootstrap = cmp.Or(c.Bootstrap, "/etc/provisionr/bootstrap.json")
+	c.Dir = cmp.Or(c.Dir, "/var/lib/provisionr-agent/identity")
 	data, err := c.Host.ReadFile(c.Bootstrap)
 	if err != nil {
 		return nil, errs.New(errs.NotFound, "cannot read bootstrap file: %w", err).

@@ -76,7 +76,7 @@ func (l *Link) session(ctx context.Context, client agentv1.AgentServiceClient) (
 	l.Connected(w.Server)
 	defer l.Connected("")
 	l.Outbox.restart()
-	s.tasks.Go(func() { cancelOn(cancel, s.send(ctx)) })
+	s.tasks.Go(func() { s.send(ctx) })
 	s.tasks.Go(func() { s.keepRenewed(ctx, client) })
 	err = s.receive(ctx)
 	err = reason(ctx, err)
@@ -93,19 +93,13 @@ func reason(ctx context.Context, err error) error {
 	return errs.FromRPC(err)
 }
 
-func cancelOn(cancel context.CancelCauseFunc, err error) {
-	if err != nil {
-		cancel(err)
-	}
-}
-
 // send is the stream's only sender after Hello. If the stream breaks, receive reports the cause.
-func (s *session) send(ctx context.Context) error {
+func (s *session) send(ctx context.Context) {
 	for {
 		var m *agentv1.AgentMessage
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case m = <-s.queue:
 		case <-s.Outbox.ready:
 			r := s.Outbox.nextReport()
@@ -115,7 +109,7 @@ func (s *session) send(ctx context.Context) error {
 			m = &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Report{Report: r}}
 		}
 		if s.stream.Send(m) != nil {
-			return nil
+			return
 		}
 	}
 }

@@ -71,10 +71,7 @@ func (p *Prover) certified(s *desired.State) verdict {
 			wrong = append(wrong, path.Base(file)+" is not signed by the cluster")
 		}
 	}
-	if len(wrong) > 0 {
-		return failed(expected, strings.Join(wrong, "; "), remedy)
-	}
-	return proven(expected, expected)
+	return mismatch(expected, wrong, remedy)
 }
 
 // wire decodes the key in a line of authorized_keys(5) or of a certificate file.

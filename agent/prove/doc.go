@@ -10,13 +10,14 @@
 // hadoop.getent, hadoop.loopback and hadoop.clock. The proofs about peers are peer.dns, peer.firewall and vpn.peer.
 //
 // A resource's own check can fail a proof, but wherever possible the proof also consults an independent source: dpkg's
-// database, /proc, the kernel's interfaces and routes, a file's hash. Proofs run no programs.
+// database, /proc, the kernel's interfaces and routes, a file's hash. Only the proofs of a Hadoop installation
+// (verify.hadoopConfig) run a program: getent(1).
 //
 // Names are resolved forward and in reverse through every source that could disagree: the agent's stub, the servers in
 // resolv.conf, the cluster's servers, and the lookup order of ordinary programs (/etc/hosts first). A silent port counts as
 // blocked only if another port responds, because a dead machine is silent too.
 //
 // A proof's text changes only when the machine does (measurements are bucketed), so only changes are reported. A full set
-// finishes within [Timeout], provided that sshd responds in time. In a pool of more than 20 members, each machine probes
-// only its 4 successors in the ring of slots.
+// finishes within [Timeout], except for a slow sshd and a Hadoop installation. In a pool of more than 20 members, each
+// machine probes only its 4 successors in the ring of slots.
 package prove

@@ -59,10 +59,7 @@ func (p *Prover) privateAddress(ctx context.Context, s *desired.State) verdict {
 	if _, ok := p.primaryLink(s); !ok {
 		return failed(expected, "no interface has it", "see whether something else configures the network of the machine")
 	}
-	if wrong := p.askAll(ctx, s, s.Machine.GetFqdn(), addressType(address), address.String()); len(wrong) > 0 {
-		return failed(expected, strings.Join(wrong, "; "), resolveIt)
-	}
-	return proven(expected, expected)
+	return mismatch(expected, p.askAll(ctx, s, s.Machine.GetFqdn(), addressType(address), address.String()), resolveIt)
 }
 
 func addressType(a netip.Addr) uint16 {

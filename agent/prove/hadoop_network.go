@@ -202,7 +202,7 @@ func portsClosed(_ context.Context, s *desired.State, h *installation) verdict {
 		}
 		for _, of := range hadoopPorts {
 			port := h.site.port(of)
-			if h.pids[of.daemon] != 0 && slices.ContainsFunc(rule.Ports, func(r *agentv1.PortRange) bool { return r.First <= port && port <= r.Last }) {
+			if h.pids[of.daemon] != 0 && covers(rule, port) {
 				wrong = append(wrong, fmt.Sprintf("rule %s opens port %d of the %s to any address", rule.Name, port, of.daemon))
 			}
 		}

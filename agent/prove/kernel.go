@@ -307,7 +307,7 @@ func (p *Prover) osPolicy(s *desired.State) verdict {
 			wrong = append(wrong, fmt.Sprintf("AppArmor is %s, not %s", now, want))
 		}
 	}
-	return mismatch(expected, wrong, "a reboot may be needed: provisionr reboot")
+	return mismatch(expected, wrong, "a reboot may be needed: provisionr machine reboot "+s.Machine.GetName())
 }
 
 // hugePages proves that transparent huge pages are in one of the given modes.

@@ -1,6 +1,7 @@
 package prove
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -68,7 +69,7 @@ func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address st
 	case slices.ContainsFunc(got, func(a netip.Addr) bool { return a.Unmap() != own }):
 		problems = append(problems, "programs: "+joinAddrs(got))
 	}
-	return namesVerdict(expected, problems)
+	return mismatch(expected, problems, resolveIt)
 }
 
 // reverse proves that an address has exactly one name.
@@ -81,18 +82,11 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if problem := p.programsReverse(ctx, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
-	return namesVerdict(address+" is "+fqdn, problems)
+	return mismatch(address+" is "+fqdn, problems, resolveIt)
 }
 
 // resolveIt is the remedy for wrong names.
 const resolveIt = "see dns records of the machine, and the resolver of the machine that found this"
-
-func namesVerdict(expected string, problems []string) verdict {
-	if len(problems) > 0 {
-		return failed(expected, strings.Join(problems, "; "), resolveIt)
-	}
-	return proven(expected, expected)
-}
 
 // peerNames proves a peer's names, both ways, as this machine sees them.
 func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) verdict {
@@ -115,15 +109,11 @@ func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.
 func (p *Prover) askAll(ctx context.Context, s *desired.State, name string, kind uint16, want string) []string {
 	list := p.sources(s)
 	problems := make([]string, len(list))
-	var wg sync.WaitGroup
-	for i, src := range list {
-		wg.Go(func() {
-			if problem := p.askOne(ctx, src, name, kind, want); problem != "" {
-				problems[i] = src.name + ": " + problem
-			}
-		})
-	}
-	wg.Wait()
+	inParallel(len(list), func(i int) {
+		if problem := p.askOne(ctx, list[i], name, kind, want); problem != "" {
+			problems[i] = list[i].name + ": " + problem
+		}
+	})
 	return slices.DeleteFunc(problems, func(s string) bool { return s == "" })
 }
 
@@ -134,30 +124,24 @@ func (p *Prover) askOne(ctx context.Context, src source, name string, kind uint1
 	}
 	answers := make([]string, len(src.servers))
 	silent := make([]bool, len(src.servers))
-	var wg sync.WaitGroup
-	for i, server := range src.servers {
-		wg.Go(func() {
-			data, err := p.exchange(ctx, server, name, kind)
-			if src.alsoShort && kind == typePTR {
-				data = withoutShort(data, want)
-			}
-			switch {
-			case errors.Is(err, errSilent), src.mayBeSilent && errors.Is(err, errNotNow):
-				silent[i] = true
-			case err != nil:
-				answers[i] = err.Error()
-			case len(data) == 0:
-				answers[i] = "no record"
-			case len(data) > 1 || data[0] != want:
-				answers[i] = strings.Join(data, ", ")
-			}
-		})
-	}
-	wg.Wait()
-	for _, wrong := range answers {
-		if wrong != "" {
-			return wrong
+	inParallel(len(src.servers), func(i int) {
+		data, err := p.exchange(ctx, src.servers[i], name, kind)
+		if src.alsoShort && kind == typePTR {
+			data = withoutShort(data, want)
 		}
+		switch {
+		case errors.Is(err, errSilent), src.mayBeSilent && errors.Is(err, errNotNow):
+			silent[i] = true
+		case err != nil:
+			answers[i] = err.Error()
+		case len(data) == 0:
+			answers[i] = "no record"
+		case len(data) > 1 || data[0] != want:
+			answers[i] = strings.Join(data, ", ")
+		}
+	})
+	if wrong := cmp.Or(answers...); wrong != "" {
+		return wrong
 	}
 	if !slices.Contains(silent, false) && !src.mayBeSilent {
 		return errSilent.Error()

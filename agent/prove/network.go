@@ -245,7 +245,10 @@ func ping(ctx context.Context, address netip.Addr) error {
 				if last = err; ctx.Err() != nil {
 					return ctx.Err()
 				}
-				<-sleep(ctx, pingEvery)
+				select {
+				case <-ctx.Done():
+				case <-time.After(pingEvery):
+				}
 				break
 			}
 			if n >= 8 && buffer[0] == reply && binary.BigEndian.Uint16(buffer[4:]) == id {
@@ -254,12 +257,6 @@ func ping(ctx context.Context, address netip.Addr) error {
 		}
 	}
 	return last
-}
-
-func sleep(ctx context.Context, d time.Duration) <-chan struct{} {
-	over, cancel := context.WithTimeout(ctx, d)
-	context.AfterFunc(over, cancel)
-	return over.Done()
 }
 
 // echo is an echo message with the checksum of RFC 1071; the kernel replaces it for IPv6.

@@ -198,18 +198,7 @@ func Sample(s *desired.State) []*agentv1.Member {
 		return peers
 	}
 	own := s.Machine.GetIndex()
-	slices.SortFunc(peers, func(a, b *agentv1.Member) int {
-		if after := boolean(a.Index < own) - boolean(b.Index < own); after != 0 {
-			return after
-		}
-		return cmp.Compare(a.Index, b.Index)
-	})
+	// The unsigned distance wraps around, which puts lower indexes last.
+	slices.SortFunc(peers, func(a, b *agentv1.Member) int { return cmp.Compare(a.Index-own, b.Index-own) })
 	return peers[:ringPeers]
-}
-
-func boolean(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }

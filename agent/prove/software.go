@@ -215,8 +215,11 @@ func (p *Prover) downloads(wanted []*agentv1.Download) verdict {
 
 // files compares literal content and link targets, and only the file type of everything else. It does not read secrets.
 func (p *Prover) files(s *desired.State) verdict {
+	if len(s.Pool.GetFiles()) == 0 {
+		return nothing
+	}
 	root, err := p.host.Open()
-	if err != nil || len(s.Pool.GetFiles()) == 0 {
+	if err != nil {
 		return nothing
 	}
 	defer root.Close()

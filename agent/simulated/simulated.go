@@ -2,6 +2,7 @@ package simulated
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -58,10 +59,7 @@ func Run(ctx context.Context, m Machine) (err error) {
 	if err := install(h, bootstrap); err != nil {
 		return errs.New(errs.Internal, "cannot install a simulated machine: %w", err)
 	}
-	logger := m.Logger
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger := cmp.Or(m.Logger, slog.New(slog.DiscardHandler))
 	kept := &memory{host: h, done: map[string][32]byte{}}
 	if m.Supervise == nil {
 		m.Supervise = RunAgent

@@ -61,14 +61,15 @@ func withoutOptions(answer []byte) []byte {
 	const opt = 41
 	off := headerSize
 	for range binary.BigEndian.Uint16(answer[4:]) {
-		off = skipName(answer, off) + 4
+		off, _ = zone.SkipName(answer, off)
+		off += 4
 	}
 	records := 0
 	for at := 6; at < headerSize; at += 2 {
 		records += int(binary.BigEndian.Uint16(answer[at:]))
 	}
 	for i := range records {
-		fields := skipName(answer, off)
+		fields, _ := zone.SkipName(answer, off)
 		data := fields + 10
 		off = data + int(binary.BigEndian.Uint16(answer[fields+8:]))
 		switch {
@@ -81,16 +82,6 @@ func withoutOptions(answer []byte) []byte {
 		}
 	}
 	return answer[:off]
-}
-
-// skipName returns the offset behind a name of a well-formed message.
-func skipName(msg []byte, off int) int {
-	for ; msg[off] != 0; off += 1 + int(msg[off]) {
-		if msg[off] >= 0xc0 {
-			return off + 2
-		}
-	}
-	return off + 1
 }
 
 // get returns the answer, which must not be changed, or nil.

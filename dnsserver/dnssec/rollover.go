@@ -1,6 +1,7 @@
 package dnssec
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -56,19 +57,7 @@ type Timing struct {
 	Propagation time.Duration
 }
 
-func (t Timing) propagation() time.Duration {
-	if t.Propagation == 0 {
-		return time.Hour
-	}
-	return t.Propagation
-}
-
-func (t Timing) ds() time.Duration {
-	if t.DS == 0 {
-		return 24 * time.Hour
-	}
-	return t.DS
-}
+func (t Timing) propagation() time.Duration { return cmp.Or(t.Propagation, time.Hour) }
 
 // Publish is how long DNSKEY sets without a new key may stay cached. Only then may the key become active, or its DS record be the parent's
 // only one.
@@ -76,4 +65,6 @@ func (t Timing) Publish() time.Duration { return t.TTL + t.propagation() }
 
 // Retire is how long a retired key must stay, until its signatures and DS sets that list only it have expired from caches. It assumes that
 // the parent had the new DS record when the key was retired.
-func (t Timing) Retire() time.Duration { return max(t.TTL, t.ds()) + t.propagation() }
+func (t Timing) Retire() time.Duration {
+	return max(t.TTL, cmp.Or(t.DS, 24*time.Hour)) + t.propagation()
+}

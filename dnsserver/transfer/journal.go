@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync"
 
@@ -157,13 +158,7 @@ func compareFirst(a, b []zone.Record) int {
 
 // compareRecords compares records of one name. A different TTL makes a different record, so that the change is transferred.
 func compareRecords(a, b zone.Record) int {
-	if a.Type != b.Type {
-		return int(a.Type) - int(b.Type)
-	}
-	if a.TTL != b.TTL {
-		return int(int64(a.TTL) - int64(b.TTL))
-	}
-	return bytes.Compare(a.Data, b.Data)
+	return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.TTL, b.TTL), bytes.Compare(a.Data, b.Data))
 }
 
 // owners returns the names of both versions, some more than once.

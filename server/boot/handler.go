@@ -1,6 +1,7 @@
 package boot
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -74,12 +75,8 @@ func New(c Config) (*Handler, error) {
 	if c.Member == "" || c.Agents == nil || c.Machine == nil || c.Adopt == nil || c.Tokens == nil || c.Proposer == nil || c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot make the boot handler: a required field of its configuration is missing")
 	}
-	if c.Downloads == 0 {
-		c.Downloads = 32
-	}
-	if c.BeaconsPerSecond == 0 {
-		c.BeaconsPerSecond = 200
-	}
+	c.Downloads = cmp.Or(c.Downloads, 32)
+	c.BeaconsPerSecond = cmp.Or(c.BeaconsPerSecond, 200)
 	h := &Handler{
 		config: c, mux: http.NewServeMux(), downloads: make(chan struct{}, c.Downloads), limiters: map[string]*rate.Limiter{},
 		beacons: rate.NewLimiter(rate.Limit(c.BeaconsPerSecond), max(1, int(2*c.BeaconsPerSecond))),

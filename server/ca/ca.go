@@ -151,11 +151,7 @@ func (a *CA) signer(records Records, kind pki.Kind) (*pki.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	ring, _, err := a.open(records)
-	if err != nil {
-		return nil, err
-	}
-	der, err := ring.Open(purposeAuthority+row.GetId(), row.GetSealedKey())
+	der, err := a.decrypt(records, purposeAuthority+row.GetId(), row.GetSealedKey())
 	if err != nil {
 		return nil, err
 	}

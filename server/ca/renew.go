@@ -51,14 +51,12 @@ func NewRenewer(c RenewConfig) (*Renewer, error) {
 func (r *Renewer) Run(ctx context.Context) error {
 	for {
 		changed := r.config.Changed()
-		timer := time.NewTimer(r.Renew(ctx))
+		wait := r.Renew(ctx)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
 		case <-changed:
-			timer.Stop()
-		case <-timer.C:
+		case <-time.After(wait):
 		}
 	}
 }

@@ -74,7 +74,9 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 		switch {
 		case row.GetUntil() == nil || row.GetState() == Retired:
 		case end.After(now):
-			next = earlier(next, end)
+			if end.Before(next) {
+				next = end
+			}
 		default:
 			row = proto.CloneOf(row)
 			row.State = Retired
@@ -82,13 +84,6 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 		}
 	}
 	return commands, len(commands) > 0, next, nil
-}
-
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
 }
 
 // Authorities describes the trusted signing keys.

@@ -19,14 +19,7 @@ func purposeSecret(name string, revision uint64) string {
 
 // SealSecret encrypts a revision of a secret with the newest data key, whose version it returns.
 func (a *CA) SealSecret(name string, revision uint64, value []byte) (ciphertext []byte, keyVersion uint64, err error) {
-	ring, _, err := a.open(a.config.State())
-	if err != nil {
-		return nil, 0, err
-	}
-	if ciphertext, err = ring.Seal(purposeSecret(name, revision), value); err != nil {
-		return nil, 0, err
-	}
-	return ciphertext, ring.Version(), nil
+	return a.encrypt(purposeSecret(name, revision), value)
 }
 
 // OpenSecret decrypts the value of a secret.
@@ -34,11 +27,24 @@ func (a *CA) OpenSecret(s *provisionrv1.Secret) ([]byte, error) {
 	if s == nil {
 		return nil, errs.New(errs.NotFound, "cannot open a secret that does not exist")
 	}
+	return a.decrypt(a.config.State(), purposeSecret(s.GetMetadata().GetName(), s.GetRevision()), s.GetCiphertext())
+}
+
+func (a *CA) encrypt(purpose string, value []byte) (ciphertext []byte, keyVersion uint64, err error) {
 	ring, _, err := a.open(a.config.State())
+	if err != nil {
+		return nil, 0, err
+	}
+	ciphertext, err = ring.Seal(purpose, value)
+	return ciphertext, ring.Version(), err
+}
+
+func (a *CA) decrypt(records Records, purpose string, ciphertext []byte) ([]byte, error) {
+	ring, _, err := a.open(records)
 	if err != nil {
 		return nil, err
 	}
-	return ring.Open(purposeSecret(s.GetMetadata().GetName(), s.GetRevision()), s.GetCiphertext())
+	return ring.Open(purpose, ciphertext)
 }
 
 // resealBytes bounds the ciphertexts of one command, in bytes: a log entry holds 1 MiB.

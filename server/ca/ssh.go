@@ -235,11 +235,7 @@ func (a *CA) sshSigner() (ssh.Signer, error) {
 		if row.GetPurpose() != purposeSSH || row.GetState() != Active {
 			continue
 		}
-		ring, _, err := a.open(records)
-		if err != nil {
-			return nil, err
-		}
-		der, err := ring.Open(purposeAuthority+row.GetId(), row.GetSealedKey())
+		der, err := a.decrypt(records, purposeAuthority+row.GetId(), row.GetSealedKey())
 		if err != nil {
 			return nil, err
 		}

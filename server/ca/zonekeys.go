@@ -1,6 +1,8 @@
 package ca
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -14,14 +16,7 @@ func purposeZoneKey(name string) string { return "zone key " + name }
 // SealZoneKey encrypts the private part of a DNSSEC key, whose name is ORIGIN/TAG, with the newest data key, whose version it
 // returns.
 func (a *CA) SealZoneKey(name string, private []byte) (ciphertext []byte, keyVersion uint64, err error) {
-	ring, _, err := a.open(a.config.State())
-	if err != nil {
-		return nil, 0, err
-	}
-	if ciphertext, err = ring.Seal(purposeZoneKey(name), private); err != nil {
-		return nil, 0, err
-	}
-	return ciphertext, ring.Version(), nil
+	return a.encrypt(purposeZoneKey(name), private)
 }
 
 // OpenZoneKey decrypts the private part of a DNSSEC key.
@@ -29,11 +24,7 @@ func (a *CA) OpenZoneKey(k *provisionrv1.ZoneKey) ([]byte, error) {
 	if k == nil {
 		return nil, errs.New(errs.NotFound, "cannot open a zone key that does not exist")
 	}
-	ring, _, err := a.open(a.config.State())
-	if err != nil {
-		return nil, err
-	}
-	return ring.Open(purposeZoneKey(k.GetMetadata().GetName()), k.GetCiphertext())
+	return a.decrypt(a.config.State(), purposeZoneKey(k.GetMetadata().GetName()), k.GetCiphertext())
 }
 
 // zoneKeysPerCommand bounds the zone keys of one command: a log entry holds 1 MiB, a key less than 700 bytes.
@@ -41,7 +32,7 @@ const zoneKeysPerCommand = 1000
 
 // resealZoneKeys re-encrypts all zone keys and returns them in parts that fit into a command each.
 func resealZoneKeys(records Records, old, ring *seal.Ring) ([][]*provisionrv1.ZoneKey, error) {
-	var parts [][]*provisionrv1.ZoneKey
+	var keys []*provisionrv1.ZoneKey
 	for k := range records.ZoneKeys() {
 		name := k.GetMetadata().GetName()
 		private, err := old.Open(purposeZoneKey(name), k.GetCiphertext())
@@ -53,11 +44,7 @@ func resealZoneKeys(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Zo
 		if again.Ciphertext, err = ring.Seal(purposeZoneKey(name), private); err != nil {
 			return nil, err
 		}
-		if last := len(parts) - 1; last < 0 || len(parts[last]) == zoneKeysPerCommand {
-			parts = append(parts, nil)
-		}
-		last := len(parts) - 1
-		parts[last] = append(parts[last], again)
+		keys = append(keys, again)
 	}
-	return parts, nil
+	return slices.Collect(slices.Chunk(keys, zoneKeysPerCommand)), nil
 }

@@ -12,7 +12,6 @@ import (
 	"rsc.io/qr"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -45,8 +44,8 @@ func addPeer(ctx context.Context, r *request) (*page, error) {
 		return nil, errs.New(errs.Internal, "cannot generate a key: %w", err)
 	}
 	device := &provisionrv1.Object{Kind: &provisionrv1.Object_VpnPeer{VpnPeer: &provisionrv1.VpnPeer{
-		ApiVersion: spec.APIVersion, Kind: "VpnPeer", Metadata: &provisionrv1.Metadata{Name: name},
-		Spec: &provisionrv1.VpnPeerSpec{Vpn: r.name(), PublicKey: base64.StdEncoding.EncodeToString(key.PublicKey().Bytes())},
+		Metadata: &provisionrv1.Metadata{Name: name},
+		Spec:     &provisionrv1.VpnPeerSpec{Vpn: r.name(), PublicKey: base64.StdEncoding.EncodeToString(key.PublicKey().Bytes())},
 	}}}
 	if _, err := r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{device}}); err != nil {
 		return nil, err

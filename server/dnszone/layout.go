@@ -172,19 +172,14 @@ func unmanagedNetworks(s *state.Snapshot) iter.Seq[string] {
 // extraRangeOf returns the /64 prefix of a claimed IPv6 address that is outside all networks.
 func extraRangeOf(networks []netip.Prefix, claim *provisionrv1.AddressClaim) (netip.Prefix, bool) {
 	addr, err := netip.ParseAddr(claim.GetAddress())
-	if err != nil || !addr.Is6() || contains(networks, addr) {
+	if _, inside := find(networks, addr); err != nil || !addr.Is6() || inside {
 		return netip.Prefix{}, false
 	}
 	prefix, err := addr.Prefix(64)
 	return prefix, err == nil
 }
 
-// contains reports whether an address is in one of the ranges, which must be disjoint and sorted.
-func contains(ranges []netip.Prefix, addr netip.Addr) bool {
-	_, ok := find(ranges, addr)
-	return ok
-}
-
+// find returns the range that contains an address. The ranges must be disjoint and sorted.
 func find(ranges []netip.Prefix, addr netip.Addr) (netip.Prefix, bool) {
 	i, found := slices.BinarySearchFunc(ranges, addr, func(p netip.Prefix, addr netip.Addr) int { return p.Addr().Compare(addr) })
 	if !found {

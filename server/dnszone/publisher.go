@@ -145,9 +145,7 @@ func (p *Publisher) signAndServe(ctx context.Context, t *update, serial uint32) 
 			if err := p.serve(first, serial); err != nil {
 				return err
 			}
-		}
-		for origin, v := range t.versions {
-			if len(first) > 0 {
+			for origin, v := range t.versions {
 				t.versions[origin] = version{from: v.zone, zone: v.zone}
 			}
 		}

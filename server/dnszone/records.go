@@ -51,34 +51,25 @@ func records(c zone.Config) []*provisionrv1.Record {
 
 func absolute(name string) string { return strings.TrimSuffix(name, ".") + "." }
 
+var typeNames = map[zone.Type]string{
+	zone.TypeA:       "A",
+	zone.TypeAAAA:    "AAAA",
+	zone.TypeNS:      "NS",
+	zone.TypeCNAME:   "CNAME",
+	zone.TypeSOA:     "SOA",
+	zone.TypePTR:     "PTR",
+	zone.TypeTXT:     "TXT",
+	zone.TypeSRV:     "SRV",
+	zone.TypeSSHFP:   "SSHFP",
+	zone.TypeCAA:     "CAA",
+	zone.TypeDNSKEY:  "DNSKEY",
+	zone.TypeCDS:     "CDS",
+	zone.TypeCDNSKEY: "CDNSKEY",
+}
+
 func typeText(t zone.Type) string {
-	switch t {
-	case zone.TypeA:
-		return "A"
-	case zone.TypeAAAA:
-		return "AAAA"
-	case zone.TypeNS:
-		return "NS"
-	case zone.TypeCNAME:
-		return "CNAME"
-	case zone.TypeSOA:
-		return "SOA"
-	case zone.TypePTR:
-		return "PTR"
-	case zone.TypeTXT:
-		return "TXT"
-	case zone.TypeSRV:
-		return "SRV"
-	case zone.TypeSSHFP:
-		return "SSHFP"
-	case zone.TypeCAA:
-		return "CAA"
-	case zone.TypeDNSKEY:
-		return "DNSKEY"
-	case zone.TypeCDS:
-		return "CDS"
-	case zone.TypeCDNSKEY:
-		return "CDNSKEY"
+	if name, ok := typeNames[t]; ok {
+		return name
 	}
 	return fmt.Sprintf("TYPE%d", t)
 }
@@ -86,13 +77,7 @@ func typeText(t zone.Type) string {
 // Data returns a record's data in presentation form. Types that this package never produces get the generic form (RFC 3597 section 5).
 func Data(r zone.Record) string {
 	d := r.Data
-	uint16s := func(n int) []any {
-		var out []any
-		for i := range n {
-			out = append(out, binary.BigEndian.Uint16(d[2*i:]))
-		}
-		return out
-	}
+	u16 := binary.BigEndian.Uint16
 	switch {
 	case r.Type == zone.TypeA, r.Type == zone.TypeAAAA:
 		if addr, ok := netip.AddrFromSlice(d); ok {
@@ -105,15 +90,15 @@ func Data(r zone.Record) string {
 	case r.Type == zone.TypeTXT:
 		return strings.Join(quotedStrings(d), " ")
 	case r.Type == zone.TypeSRV && len(d) > 6:
-		return fmt.Sprintf("%d %d %d ", uint16s(3)...) + zone.TextName(d[6:])
+		return fmt.Sprintf("%d %d %d %s", u16(d), u16(d[2:]), u16(d[4:]), zone.TextName(d[6:]))
 	case r.Type == zone.TypeSSHFP && len(d) > 2:
 		return fmt.Sprintf("%d %d %x", d[0], d[1], d[2:])
 	case r.Type == zone.TypeCAA && len(d) > 2 && len(d) >= 2+int(d[1]):
 		return fmt.Sprintf("%d %s %s", d[0], d[2:2+int(d[1])], quote(d[2+int(d[1]):]))
 	case (r.Type == zone.TypeDNSKEY || r.Type == zone.TypeCDNSKEY) && len(d) > 4:
-		return fmt.Sprintf("%d %d %d %s", binary.BigEndian.Uint16(d), d[2], d[3], base64.StdEncoding.EncodeToString(d[4:]))
+		return fmt.Sprintf("%d %d %d %s", u16(d), d[2], d[3], base64.StdEncoding.EncodeToString(d[4:]))
 	case r.Type == zone.TypeCDS && len(d) > 4:
-		return fmt.Sprintf("%d %d %d %X", binary.BigEndian.Uint16(d), d[2], d[3], d[4:])
+		return fmt.Sprintf("%d %d %d %X", u16(d), d[2], d[3], d[4:])
 	}
 	return fmt.Sprintf(`\# %d %x`, len(d), d)
 }

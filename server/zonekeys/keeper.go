@@ -1,6 +1,7 @@
 package zonekeys
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -132,10 +133,7 @@ func (k *Keeper) execute(ctx context.Context, p plan, now time.Time) error {
 		}
 		note(k.createFirstKey(ctx, origin, now))
 	}
-	if failed != nil {
-		return failed
-	}
-	return raced
+	return cmp.Or(failed, raced)
 }
 
 func (k *Keeper) createFirstKey(ctx context.Context, origin string, now time.Time) error {

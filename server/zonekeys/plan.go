@@ -1,6 +1,7 @@
 package zonekeys
 
 import (
+	"maps"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -62,11 +63,7 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 			p.remove(k, removableAt(k, z.TTL), now)
 		}
 	}
-	for origin := range unsigned {
-		if !with[origin] {
-			delete(unsigned, origin)
-		}
-	}
+	maps.DeleteFunc(unsigned, func(origin string, _ time.Time) bool { return !with[origin] })
 	return p
 }
 

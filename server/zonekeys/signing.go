@@ -126,16 +126,8 @@ func (k *Keeper) openOne(s *state.Snapshot, row *provisionrv1.ZoneKey) (*dnssec.
 
 // prune evicts removed keys and their signers from the caches.
 func (k *Keeper) prune(s *state.Snapshot) {
-	for name := range k.opened {
-		if s.ZoneKey(name) == nil {
-			delete(k.opened, name)
-		}
-	}
-	for origin := range k.signers {
-		if s.ActiveZoneKey(origin) == nil {
-			delete(k.signers, origin)
-		}
-	}
+	maps.DeleteFunc(k.opened, func(name string, _ *dnssec.Key) bool { return s.ZoneKey(name) == nil })
+	maps.DeleteFunc(k.signers, func(origin string, _ signer) bool { return s.ActiveZoneKey(origin) == nil })
 	k.pruneAt = 2*len(k.opened) + 64
 }
 
