@@ -19,14 +19,14 @@ func (r *request) machineProposal(ctx context.Context, method, label, verb strin
 	if err != nil {
 		return nil, nil, err
 	}
-	slot, others := m.GetSpec().GetSlot(), int(pool.GetStatus().GetReady())
-	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
+	slot, others := m.GetSpec().GetSlot(), inService(pool)
+	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
 		others = max(0, others-1)
 	}
 	return &proposal{
 		method: method, pool: nameOf(pool), title: label + " " + slot, command: command("machine "+verb, slot),
 		parents: append(poolParents(nameOf(pool)), link{Text: slot, URL: "/machines/" + nameOf(m)}),
-		Effects: []string{fmt.Sprintf("without it, %s has %s ready and up to date", nameOf(pool), count(others, "machine"))},
+		Effects: []string{fmt.Sprintf("without it, %s has %s ready", nameOf(pool), count(others, "machine"))},
 		Pinned:  map[string]any{"id": nameOf(m)}, Button: label + " " + slot,
 	}, m, nil
 }

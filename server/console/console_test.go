@@ -142,3 +142,22 @@ func TestCopiedCommandsSurviveAShell(t *testing.T) {
 		t.Errorf("the shell read %q, %v", out, err)
 	}
 }
+
+func TestMachinesOnAnEarlierGenerationCountAsReady(t *testing.T) {
+	f := newFixture(t)
+	rollOut := func(p *provisionrv1.Pool) { p.Spec.Size, p.Status.Ready, p.Status.Behind = 6, 1, 5 }
+	f.answer = func(_, resp any) error {
+		switch resp := resp.(type) {
+		case *provisionrv1.Pool:
+			rollOut(resp)
+		case *provisionrv1.ListPoolsResponse:
+			rollOut(resp.Pools[0])
+		case *provisionrv1.Machine:
+			resp.Status.Phase, resp.Status.ProvenGeneration = provisionrv1.Phase_PHASE_READY, 1
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/"), http.StatusOK, "<strong>6</strong> of 6 ready (5 on an earlier generation)")
+	expect(t, f.send("GET", "/pools/web"), http.StatusOK, "6 of 6 ready (5 on an earlier generation)")
+	expect(t, f.send("GET", "/machines/web-1/reboot"), http.StatusOK, "has 5 machines ready")
+}

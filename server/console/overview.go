@@ -20,8 +20,10 @@ type overviewView struct {
 
 type poolCard struct {
 	*provisionrv1.Pool
-	Cells  []cell
-	Phases []phaseShare
+	InService  int
+	BehindNote string
+	Cells      []cell
+	Phases     []phaseShare
 }
 
 func overviewPage(ctx context.Context, r *request) (*page, error) {
@@ -44,7 +46,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 			return nil, err
 		}
 		concerns = append(concerns, poolConcerns(pool, rollout, own, time.Now())...)
-		card := poolCard{Pool: pool, Phases: phaseShares(own)}
+		card := poolCard{Pool: pool, InService: inService(pool), BehindNote: behindNote(pool), Phases: phaseShares(own)}
 		if len(own) <= maxCardCells {
 			card.Cells = cells(pool, own)
 		}

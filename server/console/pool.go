@@ -34,13 +34,26 @@ func poolTab(fill func(context.Context, *request, *provisionrv1.Pool, *page) err
 		base := "/pools/" + name
 		p := &page{
 			Title: name, State: pool.GetStatus().GetState(), Parents: poolParents(name)[:1], Refresh: onEvents(name),
-			Subtitle: fmt.Sprintf("%d of %d ready · %s %s · generation %d", pool.GetStatus().GetReady(), pool.GetSpec().GetSize(),
+			Subtitle: fmt.Sprintf("%d of %d ready%s · %s %s · generation %d", inService(pool), pool.GetSpec().GetSize(), behindNote(pool),
 				system.GetDistribution(), system.GetRelease(), pool.GetMetadata().GetGeneration()),
 			Tabs:    tabs(base, "Machines", "Rollout", "Proofs", "Revisions", "Charts", "Events"),
 			Actions: r.offer(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"}),
 		}
 		return p, fill(ctx, r, pool, p)
 	}
+}
+
+// inService counts a pool's ready machines of any generation. PoolStatus.ready counts only those of the current one.
+func inService(pool *provisionrv1.Pool) int {
+	return int(pool.GetStatus().GetReady() + pool.GetStatus().GetBehind())
+}
+
+// behindNote qualifies that count during a rollout, in the same words as the CLI.
+func behindNote(pool *provisionrv1.Pool) string {
+	if n := pool.GetStatus().GetBehind(); n > 0 {
+		return fmt.Sprintf(" (%d on an earlier generation)", n)
+	}
+	return ""
 }
 
 // tabs links the first tab to base, and the others to their names below it.

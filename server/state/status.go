@@ -79,7 +79,11 @@ func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 	case c.failing != "" && unfinished:
 		status.State, status.Message = PoolDegraded, c.failing+c.delay
 	case unfinished:
-		status.State, status.Message = PoolProgressing, fmt.Sprintf("%d of %d machines are ready", c.ready, size)
+		what := "ready"
+		if status.Behind > 0 {
+			what = "up to date" // Machines on an earlier generation are ready too.
+		}
+		status.State, status.Message = PoolProgressing, fmt.Sprintf("%d of %d machines are %s", c.ready, size, what)
 		if c.behind > 0 {
 			status.Message += fmt.Sprintf(", %d converge to generation %d", c.behind, generation)
 		}
