@@ -147,3 +147,14 @@ func TestWaitIsCapped(t *testing.T) {
 		}
 	}
 }
+
+func TestNewSessionGetsTheWholeStatus(t *testing.T) {
+	o := NewOutbox()
+	want := &agentv1.Report{Sequence: 2, Failed: true, Interrupts: []string{"restart zookeeper.service"}}
+	o.Put(want)
+	o.ack(o.nextReport().Sequence)
+	o.restart()
+	if diff := cmp.Diff(want, o.nextReport(), protocmp.Transform()); diff != "" {
+		t.Error(diff)
+	}
+}
