@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,16 @@ func TestCommandInTime(t *testing.T) {
 	h := host.Host{Root: t.TempDir(), Commands: host.Processes{}}
 	c := &agentv1.Check{Command: []string{"sh", "-c", "sleep 60 & wait"}, Timeout: durationpb.New(100 * time.Millisecond)}
 	if got := one(t, New(&h), c); got.Holds || got.Found != "sh did not end within 100ms" {
+		t.Error(got)
+	}
+}
+
+func TestOversizedHeadersFailTheCheck(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Padding", strings.Repeat("x", 3*maxBody))
+	}))
+	defer server.Close()
+	if got := one(t, New(&host.Host{}), &agentv1.Check{Http: server.URL}); got.Holds {
 		t.Error(got)
 	}
 }

@@ -23,6 +23,9 @@ import (
 // maxBody bounds how much of an answer is searched for the expected text, in bytes.
 const maxBody = 1 << 20
 
+// maxResponse bounds a whole response, because http.ReadResponse does not limit the headers.
+const maxResponse = 2 * maxBody
+
 // tcp connects to a port at the machine's own address, so that a service bound only to loopback fails the check.
 func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds bool, found string) {
 	to := net.JoinHostPort(cmp.Or(address, "127.0.0.1"), strconv.FormatUint(uint64(port), 10))
@@ -56,17 +59,18 @@ func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool
 	defer func() { _ = conn.Close() }() // only read from
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
+	stream := conn
 	if u.Scheme == "https" {
 		secure := tls.Client(conn, &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.Hostname()})
 		if err := secure.HandshakeContext(ctx); err != nil {
 			return false, reason(err)
 		}
-		conn = secure
+		stream = secure
 	}
-	if err := req.Write(conn); err != nil {
+	if err := req.Write(stream); err != nil {
 		return false, reason(err)
 	}
-	resp, err := http.ReadResponse(bufio.NewReader(conn), req)
+	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(stream, maxResponse)), req)
 	if err != nil {
 		return false, reason(err)
 	}
