@@ -60,13 +60,14 @@ func (p *Prover) findHadoop(ctx context.Context, s *desired.State) (*installatio
 // site holds the properties of Hadoop's *-site.xml files.
 type site map[string]string
 
-// siteSyntax matches a comment or a property. An XML parser would add too much to the agent's size.
-var siteSyntax = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?s)<!--.*?-->|<property>(.*?)</property>|<property\s+name="([^"]*)"\s+value="([^"]*)"`)
+// siteSyntax returns the patterns of a comment and a property. An XML parser would add too much to the agent's size.
+var siteSyntax = sync.OnceValues(func() (comment, property *regexp.Regexp) {
+	return regexp.MustCompile(`(?s)<!--.*?-->`), regexp.MustCompile(`(?s)<property>(.*?)</property>|<property\s+name="([^"]*)"\s+value="([^"]*)"`)
 })
 
 func (c site) parse(xml string) {
-	for _, m := range siteSyntax().FindAllStringSubmatch(xml, -1) {
+	comment, property := siteSyntax()
+	for _, m := range property.FindAllStringSubmatch(comment.ReplaceAllString(xml, ""), -1) {
 		if name := cmp.Or(m[2], between(m[1], "<name>", "</name>")); name != "" {
 			c[name] = cmp.Or(m[3], between(m[1], "<value>", "</value>"))
 		}

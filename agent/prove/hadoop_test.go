@@ -104,3 +104,11 @@ func FuzzHadoopSite(f *testing.F) {
 		}
 	})
 }
+
+func TestHadoopSiteIgnoresCommentsInsideAProperty(t *testing.T) {
+	c := site{}
+	c.parse(`<property><name>fs.defaultFS</name><!-- <value>hdfs://old</value> --><value>hdfs://new</value></property>`)
+	if got := c.master(nameNode); got != "new" {
+		t.Errorf("the NameNode is %q, want new", got)
+	}
+}
