@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"net/netip"
 	"time"
@@ -209,11 +208,7 @@ func (s *Server) startMaintenance(ctx context.Context, group *errgroup.Group) {
 // notifyAll sends a message to every notification target.
 func (s *Server) notifyAll(ctx context.Context, subject, text string) error {
 	name := cmp.Or(s.store.Read().Cluster().GetName(), "provisionr")
-	var failed []error
-	for _, target := range s.targets {
-		failed = append(failed, target.Send(ctx, notify.Notice{Cluster: name, Subject: subject, Message: text}))
-	}
-	return errors.Join(failed...)
+	return notify.Broadcast(ctx, s.targets, notify.Notice{Cluster: name, Subject: subject, Message: text})
 }
 
 // startNotices sends notifications about rollouts that need an operator, while this member leads.
