@@ -213,7 +213,7 @@ func (s *Server) notifyAll(ctx context.Context, subject, text string) error {
 
 // startNotices sends notifications about rollouts that need an operator, while this member leads.
 func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
-	for _, target := range s.targets {
+	for _, target := range notify.Distinguish(s.targets) {
 		notifier := notify.New(notify.Config{
 			Store: s.store, Target: target, Rollouts: api.Rollouts, Commit: s.commit, Logger: s.config.Logger.With("part", "notify"),
 		})

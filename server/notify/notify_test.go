@@ -156,3 +156,15 @@ func TestBroadcastRetriesEachTarget(t *testing.T) {
 		}
 	})
 }
+
+func TestTargetsWithTheSameNameAreEachNotified(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, first, second := state.New(), &target{}, &target{}
+		for _, to := range Distinguish([]Target{first, second}) {
+			leads(t, store, to, &provisionrv1.RolloutStatus{Pool: "zk", Generation: 5, State: "halted"})
+		}
+		if first.told != 1 || second.told != 1 {
+			t.Errorf("got %d and %d notices, want one each", first.told, second.told)
+		}
+	})
+}

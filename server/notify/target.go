@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"mime"
 	"net/http"
@@ -34,6 +35,27 @@ func Parse(text string) (Target, error) {
 	// The text may hold a secret.
 	return nil, errs.New(errs.Invalid, "invalid notification target").WithHint("give https://HOST/PATH or mailto:NAME@DOMAIN")
 }
+
+// Distinguish numbers targets whose name repeats, such as two channels of one chat service. A [Notifier] records deliveries by name,
+// and would otherwise skip a notice that only the other target has received.
+func Distinguish(targets []Target) (distinct []Target) {
+	seen := map[string]int{}
+	for _, t := range targets {
+		name := t.String()
+		if seen[name]++; seen[name] > 1 {
+			t = numbered{t, seen[name]}
+		}
+		distinct = append(distinct, t)
+	}
+	return distinct
+}
+
+type numbered struct {
+	Target
+	n int
+}
+
+func (t numbered) String() string { return fmt.Sprintf("%s (%d)", t.Target, t.n) }
 
 // webhook posts JSON. Chat services show its field text; the others are for programs.
 type webhook struct {
