@@ -7,10 +7,8 @@ import (
 	"os"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
-	"github.com/provisionr/provisionr/internal/version"
 )
 
 func main() {
-	version.Detect()
 	os.Exit(run(cli.System(), os.Args[1:]))
 }

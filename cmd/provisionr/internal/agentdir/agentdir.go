@@ -21,7 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Find returns the directory for the running program. It tells log what it links or builds.
+// Find returns the directory for the running program. It writes to log which programs it links or builds.
 func Find(ctx context.Context, log io.Writer) (string, error) {
 	self, err := os.Executable()
 	if err != nil {

@@ -24,7 +24,6 @@ func newToken(o *options) *cobra.Command {
 		user, role string
 		ttl        time.Duration
 		pools      []string
-		list       output
 	)
 	create := &cobra.Command{
 		Use:   "create NAME",
@@ -47,7 +46,7 @@ func newToken(o *options) *cobra.Command {
 			if ttl > 0 {
 				request.Ttl = durationpb.New(ttl)
 			}
-			made, err := c.access.CreateToken(ctx, request)
+			made, err := c.Access.CreateToken(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -63,22 +62,14 @@ func newToken(o *options) *cobra.Command {
 	create.Flags().StringVar(&role, "role", "viewer", "viewer, operator or admin; cannot exceed the user's role")
 	create.Flags().StringSliceVar(&pools, "pool", nil, "restrict the token to these pools")
 	create.Flags().DurationVar(&ttl, "ttl", 0, "token lifetime (default: 90 days)")
-	all := &cobra.Command{
-		Use:   "list",
-		Short: "List tokens, without their secrets",
-		Args:  cobra.NoArgs,
-		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			return runGet(ctx, c, o.streams, resourceOf("tokens"), getFlags{output: list}, nil)
-		}),
-	}
-	list.register(all)
+	all := o.newListCommand("list", "List tokens, without their secrets", "tokens")
 	remove := &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Revoke a token",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("tokens")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: args[0]}); err != nil {
+			if _, err := c.Access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: args[0]}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "deleted token %s\n", args[0])
@@ -145,7 +136,7 @@ To block all of a user's certificates and tokens, delete the user or disable it 
 				}
 				serial = pki.Serial(certs[0])
 			}
-			if _, err := c.access.RevokeCertificate(ctx, &provisionrv1.RevokeCertificateRequest{Serial: serial}); err != nil {
+			if _, err := c.Access.RevokeCertificate(ctx, &provisionrv1.RevokeCertificateRequest{Serial: serial}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "revoked %s\n", serial)
@@ -172,10 +163,10 @@ func runIssue(ctx context.Context, c *client, s Streams, f issueFlags, user stri
 		return err
 	}
 	// The CA certificates in the context may predate the last rotation.
-	if cluster, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{}); err == nil && roots(cluster) != "" {
+	if cluster, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{}); err == nil && roots(cluster) != "" {
 		ca = []byte(roots(cluster))
 	}
-	issued, err := c.access.IssueCertificate(ctx, &provisionrv1.IssueCertificateRequest{User: user, Csr: csr, Ttl: durationpb.New(f.ttl)})
+	issued, err := c.Access.IssueCertificate(ctx, &provisionrv1.IssueCertificateRequest{User: user, Csr: csr, Ttl: durationpb.New(f.ttl)})
 	if err != nil {
 		return err
 	}

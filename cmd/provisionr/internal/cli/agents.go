@@ -39,7 +39,7 @@ back, the upgrade stops, and the exit code is 1.`,
 }
 
 func runUpgrade(ctx context.Context, c *client, s Streams, selector string, timeout time.Duration) error {
-	stream, err := c.machines.UpgradeAgents(ctx, &provisionrv1.UpgradeAgentsRequest{Selector: selector, Timeout: durationpb.New(timeout)})
+	stream, err := c.Machines.UpgradeAgents(ctx, &provisionrv1.UpgradeAgentsRequest{Selector: selector, Timeout: durationpb.New(timeout)})
 	if err != nil {
 		return err
 	}

@@ -87,26 +87,26 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 		}
 	}
 	n, together := countChanging(plan.Changes), f.atOnce && len(pools) > 0
-	if (n > 0 || together) && !f.yes {
+	if n > 0 || together {
 		var question strings.Builder
 		writeLosses(&question, plan.Changes)
 		if together {
 			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}
 		fmt.Fprintf(&question, "apply %s?", counted(n, "change"))
-		if err := ask(ctx, s, question.String()); err != nil {
+		if err := Confirm(ctx, s, f.yes, question.String()); err != nil {
 			return err
 		}
 	}
 	if n > 0 {
-		if _, err := c.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()}); err != nil {
+		if _, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()}); err != nil {
 			return err
 		}
 		fmt.Fprintln(s.Out, "applied")
 	}
 	if together {
 		for _, pool := range pools {
-			r, err := c.rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, AtOnce: true, RequestId: requestID()})
+			r, err := c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, AtOnce: true, RequestId: requestID()})
 			if err != nil {
 				return err
 			}

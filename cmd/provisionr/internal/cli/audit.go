@@ -41,7 +41,7 @@ The exit code is 1 if anything is orphaned or missing, or if a provider's listin
 
 func runAudit(ctx context.Context, c *client, s Streams, f output, names []string) error {
 	if len(names) == 0 {
-		r, err := c.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
+		r, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func runAudit(ctx context.Context, c *client, s Streams, f output, names []strin
 	counts := map[string]int{}
 	var failed []error
 	for _, name := range names {
-		r, err := c.infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: name})
+		r, err := c.Infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: name})
 		if err != nil {
 			failed = append(failed, err)
 			continue

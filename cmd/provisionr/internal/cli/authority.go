@@ -25,7 +25,7 @@ A leader that shuts down cleanly transfers leadership automatically.`,
 			if len(args) > 0 {
 				request.To = args[0]
 			}
-			r, err := c.cluster.TransferLeadership(ctx, request)
+			r, err := c.Cluster.TransferLeadership(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -56,13 +56,11 @@ the whole time must be replaced.`,
 			if len(args) > 0 {
 				request.Purpose = args[0]
 			}
-			if !yes {
-				question := fmt.Sprintf("create a new key and stop trusting the current one in %d days?", int(keep.Hours()/24))
-				if err := ask(ctx, o.streams, question); err != nil {
-					return err
-				}
+			question := fmt.Sprintf("create a new key and stop trusting the current one in %d days?", int(keep.Hours()/24))
+			if err := Confirm(ctx, o.streams, yes, question); err != nil {
+				return err
 			}
-			r, err := c.cluster.RotateAuthority(ctx, request)
+			r, err := c.Cluster.RotateAuthority(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -88,7 +86,7 @@ func authorityText(a *provisionrv1.AuthorityStatus) string {
 	if a.GetUntil() != nil {
 		text += ", trusted until " + a.GetUntil().AsTime().Local().Format(time.DateOnly)
 	} else if a.GetExpires() != nil {
-		text += ", ends " + a.GetExpires().AsTime().Local().Format(time.DateOnly)
+		text += ", expires " + a.GetExpires().AsTime().Local().Format(time.DateOnly)
 	}
 	return text
 }

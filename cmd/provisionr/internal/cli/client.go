@@ -10,13 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	apiclient "github.com/provisionr/provisionr/client"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// options are what all commands share.
+// options holds the streams and global flags.
 type options struct {
 	streams Streams
 	context string
@@ -25,23 +24,10 @@ type options struct {
 
 // client is a connection to the API.
 type client struct {
+	*apiclient.Client
 	context *contexts.Context
 	// certificate is the user's, or nil.
 	certificate *tls.Certificate
-	api         *apiclient.Client
-	conn        *apiclient.Conn
-	manifests   provisionrv1.ManifestServiceClient
-	pools       provisionrv1.PoolServiceClient
-	rollouts    provisionrv1.RolloutServiceClient
-	machines    provisionrv1.MachineServiceClient
-	infra       provisionrv1.InfraServiceClient
-	events      provisionrv1.EventServiceClient
-	watch       provisionrv1.WatchServiceClient
-	cluster     provisionrv1.ClusterServiceClient
-	access      provisionrv1.AccessServiceClient
-	vpns        provisionrv1.VpnServiceClient
-	secrets     provisionrv1.SecretServiceClient
-	workflows   provisionrv1.WorkflowServiceClient
 }
 
 // run adapts a function that needs a connection into a cobra RunE, and converts its RPC errors for display.
@@ -55,7 +41,7 @@ func (o *options) run(f func(ctx context.Context, c *client, args []string) erro
 			c.refreshServers(cmd.Context())
 		}
 		c.warnOfExpiry(o.streams.Err)
-		return errors.Join(c.explain(err), c.conn.Close())
+		return errors.Join(c.explain(err), c.Close())
 	}
 }
 
@@ -92,12 +78,7 @@ func dial(c *contexts.Context, learned contexts.Learned) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &client{
-		context: c, certificate: connection.Certificate, api: api, conn: api.Conn,
-		manifests: api.Manifests, pools: api.Pools, rollouts: api.Rollouts, machines: api.Machines, infra: api.Infra,
-		events: api.Events, watch: provisionrv1.NewWatchServiceClient(api), cluster: api.Cluster, access: api.Access,
-		vpns: api.Vpns, secrets: api.Secrets, workflows: api.Workflows,
-	}, nil
+	return &client{Client: api, context: c, certificate: connection.Certificate}, nil
 }
 
 // explain rewrites an RPC error for display and adds a hint.
@@ -113,7 +94,7 @@ func (c *client) explain(err error) error {
 		err = errs.New(errs.Unavailable, "%s", last).WithHint("%s", hint)
 	}
 	_, reason, unreachable := strings.Cut(err.Error(), "connection error: desc = ")
-	// A server that cannot reach another one says first what it cannot do.
+	// An error that starts with "cannot" comes from a server that failed to reach another one.
 	unreachable = unreachable && !strings.HasPrefix(err.Error(), "cannot ")
 	switch {
 	case errs.Is(err, errs.Canceled), errors.Is(err, context.Canceled):

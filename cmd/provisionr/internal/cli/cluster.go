@@ -9,8 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-
-	"github.com/provisionr/provisionr/internal/spec"
 )
 
 func newCluster(o *options) *cobra.Command {
@@ -25,37 +23,22 @@ func newClusterInfo(o *options) *cobra.Command {
 		Short: "Show the cluster, its leader and your identity",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+			r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 			if err != nil {
 				return err
 			}
-			switch f.format {
-			case "json":
-				text, err := spec.MarshalJSON(r)
-				if err != nil {
-					return err
+			return f.message(o.streams.Out, r, func() {
+				d := details{o.streams.Out}
+				d.field("cluster", r.GetCluster().GetName())
+				d.field("id", r.GetCluster().GetId())
+				d.field("leader", orDash(r.GetLeader()))
+				d.field("server version", r.GetServerVersion())
+				d.field("log index", dec(r.GetVersion().GetIndex()))
+				for _, a := range r.GetAuthorities() {
+					d.field("authority", authorityText(a))
 				}
-				o.streams.Out.Write(text)
-				return nil
-			case "yaml":
-				text, err := spec.Marshal(r)
-				if err != nil {
-					return err
-				}
-				o.streams.Out.Write(text)
-				return nil
-			}
-			d := details{o.streams.Out}
-			d.field("cluster", r.GetCluster().GetName())
-			d.field("id", r.GetCluster().GetId())
-			d.field("leader", orDash(r.GetLeader()))
-			d.field("server version", r.GetServerVersion())
-			d.field("log index", dec(r.GetVersion().GetIndex()))
-			for _, a := range r.GetAuthorities() {
-				d.field("authority", authorityText(a))
-			}
-			d.field("you are", fmt.Sprintf("%s %s, %s", r.GetCaller().GetKind(), r.GetCaller().GetName(), enumText(r.GetCaller().GetRole())))
-			return nil
+				d.field("you are", fmt.Sprintf("%s %s, %s", r.GetCaller().GetKind(), r.GetCaller().GetName(), enumText(r.GetCaller().GetRole())))
+			})
 		}),
 	}
 	f.register(cmd, "text", "json", "yaml")
@@ -69,12 +52,12 @@ func newClusterMembers(o *options) *cobra.Command {
 		Short: "List the servers",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+			r, err := c.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 			if err != nil {
 				return err
 			}
 			v := memberView()
-			v.items, _ = messages(r.Members, nil)
+			v.items = messages(r.Members)
 			err = v.print(o.streams, f)
 			for _, m := range r.Members {
 				for _, problem := range []string{m.GetFault(), m.GetBackupError(), m.GetAuditError()} {
@@ -90,7 +73,7 @@ func newClusterMembers(o *options) *cobra.Command {
 	return cmd
 }
 
-// certificateWarning is how long before its end a server's certificate should have been renewed.
+// certificateWarning is the remaining lifetime at which a server's certificate is overdue for renewal.
 const certificateWarning = 10 * 24 * time.Hour
 
 func memberView() view {
@@ -138,10 +121,10 @@ func memberView() view {
 func newJoinToken(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "join-token",
-		Short: "Make a one-time token for `provisionr server --join`",
+		Short: "Create a one-time token for `provisionr server --join`",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.cluster.CreateJoinToken(ctx, &provisionrv1.CreateJoinTokenRequest{})
+			r, err := c.Cluster.CreateJoinToken(ctx, &provisionrv1.CreateJoinTokenRequest{})
 			if err != nil {
 				return err
 			}
@@ -165,16 +148,14 @@ machines or pools, the command refuses and lists them. With --abandon it removes
 and gives up those machines, as "provisionr provider lost" does.`,
 		Args: cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if !yes {
-				question := fmt.Sprintf("remove server %s for good?", args[0])
-				if abandon {
-					question = fmt.Sprintf("remove server %s for good, and give up the machines that only it can reach, with their disks?", args[0])
-				}
-				if err := ask(ctx, o.streams, question); err != nil {
-					return err
-				}
+			question := fmt.Sprintf("permanently remove server %s?", args[0])
+			if abandon {
+				question = fmt.Sprintf("permanently remove server %s, and give up the machines that only it can reach, with their disks?", args[0])
 			}
-			if _, err := c.cluster.RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: args[0], Abandon: abandon}); err != nil {
+			if err := Confirm(ctx, o.streams, yes, question); err != nil {
+				return err
+			}
+			if _, err := c.Cluster.RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: args[0], Abandon: abandon}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "removed %s\n", args[0])

@@ -19,7 +19,7 @@ import (
 // eachServer calls the named servers, or all if none is named, one by one at their own API addresses. It continues after a
 // failure and returns all errors.
 func (c *client) eachServer(ctx context.Context, names []string, call func(name string, server provisionrv1.ClusterServiceClient) error) error {
-	r, err := c.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+	r, err := c.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (c *client) eachServer(ctx context.Context, names []string, call func(name 
 		direct.Servers = []string{addresses[name]}
 		server, err := dial(&direct, contexts.Learned{CA: c.context.Learned().CA})
 		if err == nil {
-			err = errors.Join(server.explain(call(name, server.cluster)), server.conn.Close())
+			err = errors.Join(server.explain(call(name, server.Cluster)), server.Close())
 		}
 		if err != nil {
 			failed = append(failed, fmt.Errorf("server %s: %w", name, err))
@@ -96,7 +96,7 @@ server cannot be reached, it prints the records of the others and exits with cod
 			}
 			slices.SortStableFunc(records, func(a, b *provisionrv1.AuditRecord) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
 			v := auditRecordView()
-			v.items, _ = messages(records[max(0, len(records)-int(request.Limit)):], nil)
+			v.items = messages(records[max(0, len(records)-int(request.Limit)):])
 			return errors.Join(v.print(o.streams, f), err)
 		}),
 	}

@@ -18,7 +18,7 @@ func (o *options) liveNames(ctx context.Context, r resource) []string {
 	if err != nil {
 		return nil
 	}
-	defer c.conn.Close()
+	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
 	items, _ := r.fetch(ctx, c, "", false)

@@ -17,7 +17,7 @@ func newConsole(o *options) *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.machines.GetConsole(ctx, &provisionrv1.GetConsoleRequest{Name: args[0]})
+			r, err := c.Machines.GetConsole(ctx, &provisionrv1.GetConsoleRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}

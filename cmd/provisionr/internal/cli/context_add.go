@@ -47,8 +47,8 @@ The context refers to the files, so leave them in place. The first context becom
 			if err != nil {
 				return err
 			}
-			r, err := c.cluster.GetCluster(cmd.Context(), &provisionrv1.GetClusterRequest{})
-			if err = errors.Join(c.explain(err), c.conn.Close()); err != nil {
+			r, err := c.Cluster.GetCluster(cmd.Context(), &provisionrv1.GetClusterRequest{})
+			if err = errors.Join(c.explain(err), c.Close()); err != nil {
 				return err
 			}
 			added.Cluster = r.GetCluster().GetId()

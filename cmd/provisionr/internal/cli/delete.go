@@ -24,17 +24,17 @@ type deletion struct {
 func newDelete(o *options) *cobra.Command {
 	infra := func(kind string) func(ctx context.Context, c *client, name string) error {
 		return func(ctx context.Context, c *client, name string) error {
-			_, err := c.infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: kind, Name: name, RequestId: requestID()})
+			_, err := c.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: kind, Name: name, RequestId: requestID()})
 			return err
 		}
 	}
 	kinds := []deletion{
 		{"pool", "Delete a pool with all its machines", "delete pool %s and all its machines?", func(ctx context.Context, c *client, name string) error {
-			_, err := c.pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: name, RequestId: requestID()})
+			_, err := c.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: name, RequestId: requestID()})
 			return err
 		}},
 		{"machine", "Delete a machine; its pool replaces it", "delete machine %s?", func(ctx context.Context, c *client, name string) error {
-			_, err := c.machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: name, RequestId: requestID()})
+			_, err := c.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: name, RequestId: requestID()})
 			return err
 		}},
 		{"zone", "Delete a zone that no pool uses", "delete zone %s?", infra("zones")},
@@ -42,7 +42,7 @@ func newDelete(o *options) *cobra.Command {
 		{"provider", "Delete a provider that nothing uses", "delete provider %s?", infra("providers")},
 		{"disk", "Delete a kept disk (list them with provisionr audit cloud)", "permanently delete disk %s and its data?", infra("disks")},
 		{"user", "Delete a user", "delete user %s?", func(ctx context.Context, c *client, name string) error {
-			_, err := c.access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: name})
+			_, err := c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: name})
 			return err
 		}},
 	}
@@ -71,10 +71,8 @@ func newDelete(o *options) *cobra.Command {
 }
 
 func runDelete(ctx context.Context, c *client, s Streams, k deletion, f deleteFlags, names []string) error {
-	if !f.yes {
-		if err := ask(ctx, s, fmt.Sprintf(k.warning, strings.Join(names, ", "))); err != nil {
-			return err
-		}
+	if err := Confirm(ctx, s, f.yes, fmt.Sprintf(k.warning, strings.Join(names, ", "))); err != nil {
+		return err
 	}
 	for _, name := range names {
 		if err := k.delete(ctx, c, name); err != nil {

@@ -48,8 +48,8 @@ func (d details) title(text string) {
 	fmt.Fprintf(d.w, "\n%s\n", bold.paint(text, colours(d.w)))
 }
 
-// recent is how many events a description shows.
-const recent = 12
+// describedEvents is how many events a description shows.
+const describedEvents = 12
 
 func (d details) events(list []*provisionrv1.Event) error {
 	if len(list) == 0 {
@@ -65,23 +65,23 @@ func (d details) events(list []*provisionrv1.Event) error {
 }
 
 func describePool(ctx context.Context, c *client, w io.Writer, name string) error {
-	p, err := c.pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
+	p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
 	if err != nil {
 		return err
 	}
-	machines, err := c.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: name})
+	machines, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: name})
 	if err != nil {
 		return err
 	}
-	proofs, err := c.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: name})
+	proofs, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: name})
 	if err != nil {
 		return err
 	}
-	events, err := c.events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: name, Limit: recent})
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: name, Limit: describedEvents})
 	if err != nil {
 		return err
 	}
-	change, err := c.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name})
+	change, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name})
 	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
 		return err
 	}
@@ -142,16 +142,16 @@ func (d details) proofs(m matrix) {
 }
 
 func describeMachine(ctx context.Context, c *client, w io.Writer, name string) error {
-	m, err := c.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
 	if err != nil {
 		return err
 	}
 	id := m.GetMetadata().GetName()
-	events, err := c.events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Machine: id, Limit: recent})
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Machine: id, Limit: describedEvents})
 	if err != nil {
 		return err
 	}
-	proofs, err := c.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: m.GetSpec().GetPool()})
+	proofs, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: m.GetSpec().GetPool()})
 	if err != nil {
 		return err
 	}
@@ -181,12 +181,12 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 		d.field("agent says", a.GetMessage())
 	}
 	if g := s.GetRelease(); g > s.GetProvenGeneration() {
-		d.field("tries", fmt.Sprintf("generation %d, before the others", g))
+		d.field("early wave", fmt.Sprintf("generation %d", g))
 	}
 	if t := s.GetTurn(); t != nil {
 		d.field("has its turn", fmt.Sprintf("for %s, until %s at most: %s", age(t.GetSince()), t.GetDeadline().AsTime().Local().Format("15:04:05"), t.GetReason()))
 	} else if held := s.GetAgent().GetInterrupts(); len(held) > 0 {
-		d.field("waits for its turn", strings.Join(held, ", "))
+		d.field("needs a turn for", strings.Join(held, ", "))
 	}
 	d.field("to be replaced", s.GetReplace())
 	if f := s.GetFacts(); f != nil {

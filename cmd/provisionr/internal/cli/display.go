@@ -17,7 +17,7 @@ type display interface {
 	// note prints a message alongside the scene.
 	note(string)
 	finish(scene)
-	// pollTimeout is how long to wait for a change before looking again.
+	// pollTimeout is the longest time between two updates.
 	pollTimeout() time.Duration
 }
 
@@ -25,10 +25,10 @@ type display interface {
 type lineDisplay struct {
 	out    io.Writer
 	phases map[string]provisionrv1.Phase
-	// said are the last messages of ready machines.
-	said  map[string]string
-	noted string
-	waves waves
+	// messages holds the last message printed for each ready machine.
+	messages map[string]string
+	noted    string
+	waves    waves
 }
 
 func (d *lineDisplay) pollTimeout() time.Duration { return 3 * time.Second }
@@ -37,15 +37,15 @@ func (d *lineDisplay) update(now scene) {
 	d.noted = ""
 	for _, m := range now.machines {
 		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), ownMessage(m)
-		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && d.said[id] != message
+		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && d.messages[id] != message
 		if d.phases[id] == phase && !news {
 			continue
 		}
 		if news {
-			if d.said == nil {
-				d.said = map[string]string{}
+			if d.messages == nil {
+				d.messages = map[string]string{}
 			}
-			d.said[id] = message
+			d.messages[id] = message
 		}
 		d.phases[id] = phase
 		line := fmt.Sprintf("%s %s", machineName(m), enumText(phase))
@@ -54,7 +54,7 @@ func (d *lineDisplay) update(now scene) {
 		}
 		fmt.Fprintln(d.out, line)
 	}
-	for _, line := range d.waves.news(now) {
+	for _, line := range d.waves.newLines(now) {
 		fmt.Fprintln(d.out, clean(line))
 	}
 }
@@ -80,28 +80,26 @@ type screenDisplay struct {
 
 func (d *screenDisplay) pollTimeout() time.Duration { return time.Second }
 
-func (d *screenDisplay) update(now scene) { d.draw(now, "") }
-
 func (d *screenDisplay) note(text string) {
-	fmt.Fprintf(d.out, "%s%s\n", d.back(), short(clean(text), d.width-1))
+	fmt.Fprintf(d.out, "%s%s\n", eraseLines(d.drawn), short(clean(text), d.width-1))
 	d.drawn = 1
 }
 
 func (d *screenDisplay) finish(now scene) {
-	io.WriteString(d.out, d.back())
+	io.WriteString(d.out, eraseLines(d.drawn))
 	d.drawn = 0
 	writeScene(d.out, now, d.colour)
 }
 
-// back goes to the first line drawn and clears from there.
-func (d *screenDisplay) back() string {
-	if d.drawn == 0 {
+// eraseLines returns the escape sequence that erases the last n lines of a terminal.
+func eraseLines(n int) string {
+	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("\x1b[%dA\r\x1b[J", d.drawn)
+	return fmt.Sprintf("\x1b[%dA\r\x1b[J", n)
 }
 
-func (d *screenDisplay) draw(now scene, _ string) {
+func (d *screenDisplay) update(now scene) {
 	if d.begun.IsZero() {
 		d.begun = time.Now()
 	}
@@ -132,7 +130,7 @@ func (d *screenDisplay) draw(now scene, _ string) {
 		}
 	}
 	lines = append(lines, fmt.Sprintf("%d of %d ready, %s", ready, len(now.machines), time.Since(d.begun).Truncate(time.Second)))
-	fmt.Fprintf(d.out, "%s%s\n", d.back(), strings.Join(lines, "\n"))
+	fmt.Fprintf(d.out, "%s%s\n", eraseLines(d.drawn), strings.Join(lines, "\n"))
 	d.drawn = len(lines)
 }
 

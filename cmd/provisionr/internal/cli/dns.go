@@ -19,7 +19,7 @@ func newDNS(o *options) *cobra.Command {
 		Short: "List all DNS records",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Zone: zone})
+			r, err := c.Infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Zone: zone})
 			if err != nil {
 				return err
 			}
@@ -28,7 +28,7 @@ func newDNS(o *options) *cobra.Command {
 				row: rowOf(func(r *provisionrv1.Record) []any {
 					return []any{r.GetName(), dec(r.GetTtl()), r.GetType(), r.GetData(), r.GetZone()}
 				})}
-			v.items, _ = messages(r.Records, nil)
+			v.items = messages(r.Records)
 			return v.print(o.streams, f)
 		}),
 	}

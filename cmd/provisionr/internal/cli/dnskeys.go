@@ -31,7 +31,7 @@ func newZoneKeys(o *options) *cobra.Command {
 				row: rowOf(func(k *provisionrv1.ZoneKeyInfo) []any {
 					return []any{k.GetOrigin(), dec(k.GetTag()), k.GetState(), age(k.GetSince()), k.GetNext(), k.GetDs()}
 				})}
-			v.items, _ = messages(keys, nil)
+			v.items = messages(keys)
 			return v.print(o.streams, f)
 		}),
 	}
@@ -44,7 +44,7 @@ func keyName(k *provisionrv1.ZoneKeyInfo) string {
 }
 
 func zoneKeys(ctx context.Context, c *client, origin string) ([]*provisionrv1.ZoneKeyInfo, error) {
-	r, err := c.infra.ListZoneKeys(ctx, &provisionrv1.ListZoneKeysRequest{Origin: origin})
+	r, err := c.Infra.ListZoneKeys(ctx, &provisionrv1.ListZoneKeysRequest{Origin: origin})
 	return r.GetKeys(), err
 }
 
@@ -84,7 +84,7 @@ expire, and then run "provisionr dns activate".`,
 		Example: "  provisionr dns roll provisionr.internal",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.infra.RollZoneKey(ctx, &provisionrv1.RollZoneKeyRequest{Origin: args[0], RequestId: requestID()}); err != nil {
+			if _, err := c.Infra.RollZoneKey(ctx, &provisionrv1.RollZoneKeyRequest{Origin: args[0], RequestId: requestID()}); err != nil {
 				return err
 			}
 			keys, err := zoneKeys(ctx, c, args[0])
@@ -118,12 +118,10 @@ key is removed.`,
 			if err != nil {
 				return errs.New(errs.Invalid, "%q is not a key tag", args[1]).WithHint("see provisionr dns keys %s", args[0])
 			}
-			if !yes {
-				if err := ask(ctx, o.streams, fmt.Sprintf("has the parent zone of %s published the DS record of key %d for at least one TTL?", args[0], tag)); err != nil {
-					return err
-				}
+			if err := Confirm(ctx, o.streams, yes, fmt.Sprintf("has the parent zone of %s published the DS record of key %d for at least one TTL?", args[0], tag)); err != nil {
+				return err
 			}
-			if _, err := c.infra.ActivateZoneKey(ctx, &provisionrv1.ActivateZoneKeyRequest{Origin: args[0], Tag: uint32(tag), RequestId: requestID()}); err != nil {
+			if _, err := c.Infra.ActivateZoneKey(ctx, &provisionrv1.ActivateZoneKeyRequest{Origin: args[0], Tag: uint32(tag), RequestId: requestID()}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "key %d of %s is active\n", tag, args[0])

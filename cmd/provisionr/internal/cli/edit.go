@@ -121,7 +121,7 @@ func editFile(ctx context.Context, s Streams, path string, original []byte) ([]*
 			return objects, err
 		}
 		printError(s.Err, err)
-		if err := ask(ctx, s, "edit again?"); err != nil {
+		if err := Confirm(ctx, s, false, "edit again?"); err != nil {
 			return nil, err
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
 )
 
 type eventFlags struct {
@@ -48,7 +47,7 @@ func newEvents(o *options) *cobra.Command {
 func runEvents(ctx context.Context, c *client, s Streams, f eventFlags) error {
 	request := &provisionrv1.ListEventsRequest{Pool: f.pool, Machine: f.machine, After: f.after, Limit: f.limit}
 	if !f.follow {
-		response, err := c.events.ListEvents(ctx, request)
+		response, err := c.Events.ListEvents(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -68,15 +67,13 @@ func runEvents(ctx context.Context, c *client, s Streams, f eventFlags) error {
 			return err
 		}
 		// The connection was lost. Resume after the last event received.
-		if pause(ctx, time.Second) != nil {
-			return exitInterrupted
-		}
+		pause(ctx, time.Second)
 	}
 }
 
-// followEvents streams events and notes how far it got in the request.
+// followEvents streams events, and records the position to resume from in the request.
 func followEvents(ctx context.Context, c *client, w io.Writer, format string, request *provisionrv1.ListEventsRequest) error {
-	stream, err := c.events.WatchEvents(ctx, request)
+	stream, err := c.Events.WatchEvents(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -94,12 +91,7 @@ func followEvents(ctx context.Context, c *client, w io.Writer, format string, re
 
 func writeEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 	if format == "json" {
-		text, err := spec.MarshalJSON(e)
-		if err != nil {
-			return err
-		}
-		_, err = w.Write(text)
-		return err
+		return writeJSON(w, e)
 	}
 	on := colours(w)
 	reason := e.GetReason()

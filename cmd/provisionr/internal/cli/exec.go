@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// maxStdin is what a command may be given, in bytes.
+// maxStdin bounds a remote command's standard input, in bytes.
 const maxStdin = 1 << 20
 
 type execFlags struct {
@@ -45,7 +45,7 @@ Flags go before the selector.`,
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			command := remoteCommand(args)
 			if len(command) == 0 {
-				return errs.New(errs.Invalid, "cannot run a command: none is given").WithHint("as provisionr exec %s -- uptime", args[0])
+				return errs.New(errs.Invalid, "cannot run a command: none is given").WithHint("for example provisionr exec %s -- uptime", args[0])
 			}
 			if strings.HasPrefix(command[0], "-") {
 				return errs.New(errs.Invalid, "cannot run %s: it looks like a flag", command[0]).WithHint("put flags before %s", args[0])
@@ -55,7 +55,7 @@ Flags go before the selector.`,
 	}
 	// Flags of the remote command are not ours, with or without "--".
 	cmd.Flags().SetInterspersed(false)
-	cmd.Flags().BoolVarP(&f.stdin, "stdin", "i", false, "give the input, at most 1 MiB, to the command")
+	cmd.Flags().BoolVarP(&f.stdin, "stdin", "i", false, "pass standard input (at most 1 MiB) to the command")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "kill the command after this time")
 	cmd.Flags().BoolVarP(&f.group, "group", "g", false, "print equal results once, under the names of their machines")
 	cmd.Flags().BoolVar(&f.stream, "stream", false, "print lines as they arrive instead of in order")
@@ -106,7 +106,7 @@ func runExec(ctx context.Context, c *client, s Streams, f execFlags, selector st
 func execute(ctx context.Context, c *client, request *provisionrv1.ExecRequest, p *execPrinter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.machines.Exec(ctx, request)
+	stream, err := c.Machines.Exec(ctx, request)
 	for err == nil {
 		var message *provisionrv1.ExecResponse
 		if message, err = stream.Recv(); err == nil {
@@ -135,7 +135,7 @@ func resolveTargets(ctx context.Context, c *client, selector string) (targets, e
 		return t, nil
 	}
 	_, pool, _ := strings.Cut(selector, "/")
-	list, err := c.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
+	list, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
 	for _, m := range sortedMachines(list.GetMachines()) {
 		if t.all = append(t.all, machineName(m)); m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
 			t.running = append(t.running, machineName(m))

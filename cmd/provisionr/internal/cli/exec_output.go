@@ -162,7 +162,7 @@ func (p *execPrinter) printGroups() {
 	}
 }
 
-// summary counts the machines by exit code. It names those that failed, and those of all that did not take part.
+// summary counts the machines by exit code, and names those that failed or did not run the command.
 func (p *execPrinter) summary(all []string) string {
 	byCode := map[exit][]string{}
 	for _, r := range p.sorted() {

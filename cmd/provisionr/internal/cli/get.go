@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -83,6 +84,19 @@ func newGet(o *options) *cobra.Command {
 	return cmd
 }
 
+// newListCommand returns a shortcut for `get KIND`, such as `token list`.
+func (o *options) newListCommand(use, short, kind string) *cobra.Command {
+	var f getFlags
+	cmd := &cobra.Command{
+		Use: use, Short: short, Args: cobra.NoArgs,
+		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
+			return runGet(ctx, c, o.streams, resourceOf(kind), f, nil)
+		}),
+	}
+	f.output.register(cmd)
+	return cmd
+}
+
 func runGet(ctx context.Context, c *client, s Streams, r resource, f getFlags, names []string) error {
 	if f.watch {
 		return runWatch(ctx, c, s, r, f, names)
@@ -155,12 +169,12 @@ func resourceNames() []string {
 }
 
 // messages converts a typed slice to []proto.Message.
-func messages[T proto.Message](list []T, err error) ([]proto.Message, error) {
+func messages[T proto.Message](list []T) []proto.Message {
 	out := make([]proto.Message, 0, len(list))
 	for _, m := range list {
 		out = append(out, m)
 	}
-	return out, err
+	return out
 }
 
 // namedBy reads the name out of the metadata.
@@ -190,7 +204,7 @@ func resourceOf(name string) resource {
 func slots(ctx context.Context, c *client, pool string) ([]*provisionrv1.Slot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.watch.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"slots"}, Pool: pool})
+	stream, err := provisionrv1.NewWatchServiceClient(c).Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"slots"}, Pool: pool})
 	if err != nil {
 		return nil, err
 	}
@@ -209,17 +223,14 @@ func slots(ctx context.Context, c *client, pool string) ([]*provisionrv1.Slot, e
 			out = nil
 		case *provisionrv1.WatchResponse_Bookmark:
 			slices.SortFunc(out, func(a, b *provisionrv1.Slot) int {
-				if c := strings.Compare(a.Pool, b.Pool); c != 0 {
-					return c
-				}
-				return int(a.Index) - int(b.Index)
+				return cmp.Or(cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Index, b.Index))
 			})
 			return out, nil
 		}
 	}
 }
 
-// manifestName is how a kind of the API is called in commands, as pool for Pool.
+// manifestName returns an object's name as KIND/NAME, such as pool/web.
 func manifestName(o *provisionrv1.Object) string {
 	return strings.ToLower(spec.KindOf(o)) + "/" + spec.Name(o)
 }

@@ -23,14 +23,14 @@ var watchedKinds = []string{"pools", "machines", "slots", "zones", "networks", "
 // objectSet holds objects by their metadata name. A changed object is a new message.
 type objectSet map[string]proto.Message
 
-// observe calls see with all selected objects of a kind, at first and after each change, until it returns true or an error.
-func observe(ctx context.Context, c *client, r resource, f getFlags, names []string, see func(objectSet) (bool, error)) error {
+// watchObjects calls see with the selected objects of a kind, initially and after each change, until it returns true or an error.
+func watchObjects(ctx context.Context, c *client, r resource, f getFlags, names []string, see func(objectSet) (bool, error)) error {
 	selector, err := f.selector(r)
 	if err != nil {
 		return err
 	}
 	objects, v := objectSet{}, r.view()
-	for delta, err := range c.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{r.name}, Pool: f.pool}) {
+	for delta, err := range c.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{r.name}, Pool: f.pool}) {
 		switch {
 		case err != nil:
 			return err
@@ -77,7 +77,7 @@ func runWatch(ctx context.Context, c *client, s Streams, r resource, f getFlags,
 		return errs.New(errs.Invalid, "cannot watch as %q", f.output.format).WithHint("with --watch, -o takes table, wide, json")
 	}
 	var before objectSet
-	return observe(ctx, c, r, f, names, func(now objectSet) (bool, error) {
+	return watchObjects(ctx, c, r, f, names, func(now objectSet) (bool, error) {
 		changes := changesBetween(before, now)
 		slices.SortStableFunc(changes, func(a, b objectChange) int { return compareSlots(v.name(a.object), v.name(b.object)) })
 		before = maps.Clone(now)

@@ -27,7 +27,7 @@ func (c *client) refreshServers(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 	defer cancel()
-	r, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE})
+	r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE})
 	if err != nil {
 		return
 	}

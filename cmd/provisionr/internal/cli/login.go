@@ -72,8 +72,8 @@ func (f loginFlags) run(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
-	session, err := f.signIn(ctx, provisionrv1.NewSignInServiceClient(c.conn), o.streams)
-	if err = errors.Join(c.explain(err), c.conn.Close()); err != nil {
+	session, err := f.signIn(ctx, provisionrv1.NewSignInServiceClient(c), o.streams)
+	if err = errors.Join(c.explain(err), c.Close()); err != nil {
 		return err
 	}
 	saved.Token = session.GetSecret()

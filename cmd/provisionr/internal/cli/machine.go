@@ -30,7 +30,7 @@ Until the machine has joined, you can run adopt again to print the same command.
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: requestID()})
+			r, err := c.Machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: requestID()})
 			if err != nil {
 				return err
 			}
@@ -57,7 +57,7 @@ minutes is marked degraded.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			_, err := c.machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{Name: args[0], Reason: reason, RequestId: requestID()})
+			_, err := c.Machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{Name: args[0], Reason: reason, RequestId: requestID()})
 			if err != nil {
 				return err
 			}
@@ -85,12 +85,10 @@ Follow it with "provisionr rollout status".`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if !cancel && !yes {
-				if err := ask(ctx, o.streams, fmt.Sprintf("replace machine %s and lose its data, except on kept disks?", args[0])); err != nil {
-					return err
-				}
+			if err := Confirm(ctx, o.streams, yes || cancel, fmt.Sprintf("replace machine %s and lose its data, except on kept disks?", args[0])); err != nil {
+				return err
 			}
-			r, err := c.machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: requestID()})
+			r, err := c.Machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: requestID()})
 			if err != nil {
 				return err
 			}
@@ -120,18 +118,18 @@ Unlike "delete machine", this creates no replacement. To let Provisionr choose t
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if !yes {
-				plan, err := c.machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: args[0], DryRun: true})
+				plan, err := c.Machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: args[0], DryRun: true})
 				if err != nil {
 					return err
 				}
 				var question strings.Builder
 				writeLosses(&question, []*provisionrv1.Change{{Kind: "machine", Name: args[0], Losses: plan.GetLosses()}})
 				fmt.Fprintf(&question, "%s: remove it?", clean(plan.GetMessage()))
-				if err := ask(ctx, o.streams, question.String()); err != nil {
+				if err := Confirm(ctx, o.streams, yes, question.String()); err != nil {
 					return err
 				}
 			}
-			r, err := c.machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: args[0], RequestId: requestID()})
+			r, err := c.Machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: args[0], RequestId: requestID()})
 			if err != nil {
 				return err
 			}

@@ -112,7 +112,7 @@ func readSource(file string) (spec.Source, error) {
 	return spec.Source{Name: file, Data: data}, nil
 }
 
-// addKeys gives the keys of the flag to the admins without keys.
+// addKeys adds the --ssh-key keys to the admin accounts that have none.
 func (f *manifestFlags) addKeys(objects []*provisionrv1.Object) error {
 	var keys []string
 	for _, file := range f.sshKeys {

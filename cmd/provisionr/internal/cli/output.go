@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,15 +26,9 @@ func (f *output) register(cmd *cobra.Command, formats ...string) {
 	cmd.Flags().StringVarP(&f.format, "output", "o", formats[0], "output format: "+strings.Join(formats, ", "))
 	// This fails only for an unknown flag, and the flag was just defined.
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
-	check := cmd.PreRunE
-	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		for _, known := range formats {
-			if f.format == known {
-				if check != nil {
-					return check(cmd, args)
-				}
-				return nil
-			}
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if slices.Contains(formats, f.format) {
+			return nil
 		}
 		return errs.New(errs.Invalid, "cannot print as %q", f.format).WithHint("-o takes %s", strings.Join(formats, ", "))
 	}
@@ -41,7 +36,7 @@ func (f *output) register(cmd *cobra.Command, formats ...string) {
 
 // view is a list of objects and how to show them.
 type view struct {
-	kind   string // in small letters and singular, as for -o name
+	kind   string // lower case and singular, as in -o name
 	items  []proto.Message
 	name   func(proto.Message) string
 	header []string // columns from wide on are shown by -o wide only
@@ -55,12 +50,7 @@ func (v view) print(s Streams, f output) error {
 	case "json":
 		return v.json(s.Out)
 	case "yaml":
-		text, err := spec.Marshal(v.items...)
-		if err != nil {
-			return err
-		}
-		_, err = s.Out.Write(text)
-		return err
+		return writeYAML(s.Out, v.items...)
 	case "manifest":
 		return v.manifest(s.Out)
 	case "name":
@@ -136,21 +126,30 @@ func objectOf(m proto.Message) *provisionrv1.Object {
 
 func dec[T uint32 | uint64 | int](n T) string { return strconv.FormatUint(uint64(n), 10) }
 
-// message writes an answer in the chosen format: as json, as yaml, or as text does it.
+// message writes m as JSON or YAML, or calls text for any other format.
 func (f *output) message(out io.Writer, m proto.Message, text func()) error {
-	var encoded []byte
-	var err error
 	switch f.format {
 	case "json":
-		encoded, err = spec.MarshalJSON(m)
+		return writeJSON(out, m)
 	case "yaml":
-		encoded, err = spec.Marshal(m)
-	default:
-		text()
-		return nil
+		return writeYAML(out, m)
 	}
+	text()
+	return nil
+}
+
+func writeJSON(w io.Writer, m proto.Message) error {
+	text, err := spec.MarshalJSON(m)
 	if err == nil {
-		_, err = out.Write(encoded)
+		_, err = w.Write(text)
+	}
+	return err
+}
+
+func writeYAML(w io.Writer, messages ...proto.Message) error {
+	text, err := spec.Marshal(messages...)
+	if err == nil {
+		_, err = w.Write(text)
 	}
 	return err
 }

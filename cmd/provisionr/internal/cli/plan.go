@@ -87,7 +87,7 @@ func runPlan(ctx context.Context, c *client, s Streams, f planFlags, objects []*
 // requestPlan requests a plan. It fails if the servers predate PoolSpec.keep_size, because they would read an omitted size as 0 and
 // delete all of the pool's machines.
 func requestPlan(ctx context.Context, c *client, objects []*provisionrv1.Object) (*provisionrv1.PlanResponse, error) {
-	response, err := c.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
+	response, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func requestPlan(ctx context.Context, c *client, objects []*provisionrv1.Object)
 	return response, nil
 }
 
-// countRefused counts the changes that a provider cannot do.
+// countRefused counts the changes that a provider rejects.
 func countRefused(changes []*provisionrv1.Change) int {
 	n := 0
 	for _, c := range changes {

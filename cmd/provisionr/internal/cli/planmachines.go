@@ -13,9 +13,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// runPlanMachines has machines compare themselves with what they should be, or would be with the objects.
+// runPlanMachines asks machines how they differ from their desired state, or from the given objects.
 func runPlanMachines(ctx context.Context, c *client, s Streams, f planFlags, objects []*provisionrv1.Object, pool string) error {
-	response, err := c.manifests.PlanMachines(ctx, &provisionrv1.PlanMachinesRequest{
+	response, err := c.Manifests.PlanMachines(ctx, &provisionrv1.PlanMachinesRequest{
 		Objects: objects, Pool: strings.TrimPrefix(pool, "pool/"), Timeout: durationpb.New(f.timeout),
 	})
 	if err != nil {
@@ -35,7 +35,7 @@ func runPlanMachines(ctx context.Context, c *client, s Streams, f planFlags, obj
 	return nil
 }
 
-// countPlans counts the machines that would change, those that could not say so, and resources that could not be checked.
+// countPlans counts the machines that would change, those that did not answer, and the resources that could not be checked.
 func countPlans(machines []*provisionrv1.MachinePlan) (changing, silent, unchecked int) {
 	for _, m := range machines {
 		switch {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// scene is what the watched pools and their machines look like.
+// scene is a snapshot of the watched pools and their machines.
 type scene struct {
 	pools    []*provisionrv1.Pool
 	machines []*provisionrv1.Machine
@@ -23,8 +24,8 @@ type scene struct {
 	rollouts []*provisionrv1.RolloutStatus
 }
 
-// watching waits for pools while it shows their machines.
-type watching struct {
+// poolWaiter waits for pools and displays their progress.
+type poolWaiter struct {
 	client  *client
 	streams Streams
 	pools   []string
@@ -34,12 +35,12 @@ type watching struct {
 // untilReady waits until every pool is ready and its current generation is proven. With exact, it also waits for surplus
 // machines to be removed. It fails as soon as a rollout halts.
 func untilReady(ctx context.Context, c *client, s Streams, f waitFlags, pools []string, exact bool) error {
-	w := newWatching(c, s, pools)
-	stalled := map[string]*stalling{}
+	w := newPoolWaiter(c, s, pools)
+	stalled := map[string]*stallDetector{}
 	return w.until(ctx, f, func(now scene) (bool, error) {
 		for _, r := range now.rollouts {
 			if stalled[r.GetPool()] == nil {
-				stalled[r.GetPool()] = &stalling{}
+				stalled[r.GetPool()] = &stallDetector{}
 			}
 			if err := stalled[r.GetPool()].checkStalled(r, time.Now()); err != nil {
 				return false, err
@@ -61,18 +62,18 @@ func untilReady(ctx context.Context, c *client, s Streams, f waitFlags, pools []
 
 // untilGone waits until none of the pools exists.
 func untilGone(ctx context.Context, c *client, s Streams, f waitFlags, pools []string) error {
-	return newWatching(c, s, pools).until(ctx, f, func(now scene) (bool, error) { return len(now.pools) == 0, nil })
+	return newPoolWaiter(c, s, pools).until(ctx, f, func(now scene) (bool, error) { return len(now.pools) == 0, nil })
 }
 
-func newWatching(c *client, s Streams, pools []string) *watching {
-	w := &watching{client: c, streams: s, pools: pools, display: &lineDisplay{out: s.Out, phases: map[string]provisionrv1.Phase{}}}
-	if width, height, ok := size(s.Out); ok {
+func newPoolWaiter(c *client, s Streams, pools []string) *poolWaiter {
+	w := &poolWaiter{client: c, streams: s, pools: pools, display: &lineDisplay{out: s.Out, phases: map[string]provisionrv1.Phase{}}}
+	if width, height, ok := terminalSize(s.Out); ok {
 		w.display = &screenDisplay{out: s.Out, width: width, height: height, colour: colours(s.Out)}
 	}
 	return w
 }
 
-func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (bool, error)) error {
+func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(scene) (bool, error)) error {
 	bounded, cancel := f.bound(ctx)
 	defer cancel()
 	var (
@@ -87,13 +88,13 @@ func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (boo
 			return w.waitError(ctx, f, now)
 		case errs.Is(errs.FromRPC(err), errs.Timeout):
 			// Either our deadline passed or the server was slow. The next iteration finds out which.
-			w.rest(bounded, time.Second)
+			pause(bounded, time.Second)
 			continue
 		case errs.Is(errs.FromRPC(err), errs.Unavailable):
-			// Servers may come and go while this watches: that is no reason to stop.
+			// Keep waiting while servers restart or fail over.
 			w.display.note("waiting for a server: " + err.Error())
 			index = 0
-			w.rest(bounded, time.Second)
+			pause(bounded, time.Second)
 			continue
 		case err != nil:
 			w.display.finish(now)
@@ -104,7 +105,7 @@ func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (boo
 		}
 		ok, err := done(now)
 		if err == nil && !ok {
-			w.rest(bounded, shortest)
+			pause(bounded, minPollInterval)
 			continue
 		}
 		w.display.finish(now)
@@ -112,31 +113,28 @@ func (w *watching) until(ctx context.Context, f waitFlags, done func(scene) (boo
 	}
 }
 
-// shortest is the minimum time between polls, so that the table does not flicker on a busy cluster.
-const shortest = 100 * time.Millisecond
-
-// rest waits for a time, or less if ctx ends, which the caller sees by itself.
-func (w *watching) rest(ctx context.Context, d time.Duration) { _ = pause(ctx, d) }
+// minPollInterval is the minimum time between polls, so that the table does not flicker on a busy cluster.
+const minPollInterval = 100 * time.Millisecond
 
 // pollScene long-polls for a change after index and returns the current scene.
-func (w *watching) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
-	machines, err := w.client.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
+func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
+	machines, err := w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
 		Index: index, Wait: durationpb.New(w.display.pollTimeout()),
 	})
 	if err != nil {
 		return scene{}, 0, err
 	}
-	pools, err := w.client.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+	pools, err := w.client.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
 	if err != nil {
 		return scene{}, 0, err
 	}
 	if pools.GetVersion().GetIndex() > machines.GetVersion().GetIndex() {
-		// Pools that are ready must not be shown beside machines that were not yet.
-		if machines, err = w.client.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{}); err != nil {
+		// Read the machines again, so that a ready pool is not shown with outdated machine phases.
+		if machines, err = w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{}); err != nil {
 			return scene{}, 0, err
 		}
 	}
-	rollouts, err := w.client.rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
+	rollouts, err := w.client.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
 	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
 		return scene{}, 0, err
 	}
@@ -150,7 +148,7 @@ func (w *watching) pollScene(ctx context.Context, index uint64) (scene, uint64, 
 	return now, machines.GetVersion().GetIndex(), nil
 }
 
-func (w *watching) waitError(ctx context.Context, f waitFlags, now scene) error {
+func (w *poolWaiter) waitError(ctx context.Context, f waitFlags, now scene) error {
 	names := strings.Join(w.pools, ", ")
 	if errors.Is(ctx.Err(), context.Canceled) {
 		fmt.Fprintf(w.streams.Err, "stopped watching %s: the change continues in the background\nhint: follow it with `provisionr rollout status`, or pause it with `provisionr rollout pause %s`\n", names, w.pools[0])
@@ -165,28 +163,19 @@ func (w *watching) waitError(ctx context.Context, f waitFlags, now scene) error 
 		WithHint("`provisionr rollout status %s` shows what it is waiting for", w.pools[0])
 }
 
-// pause waits for a time or for the end of ctx.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
+// pause waits for d, or until ctx ends.
+func pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
+	case <-time.After(d):
 	}
 }
 
 // sortedMachines sorts machines by pool, slot number and creation.
 func sortedMachines(machines []*provisionrv1.Machine) []*provisionrv1.Machine {
 	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
-		if c := strings.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()); c != 0 {
-			return c
-		}
-		if a.GetSpec().GetIndex() != b.GetSpec().GetIndex() {
-			return int(a.GetSpec().GetIndex()) - int(b.GetSpec().GetIndex())
-		}
-		return a.GetMetadata().GetCreated().AsTime().Compare(b.GetMetadata().GetCreated().AsTime())
+		return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
+			a.GetMetadata().GetCreated().AsTime().Compare(b.GetMetadata().GetCreated().AsTime()))
 	})
 	return machines
 }

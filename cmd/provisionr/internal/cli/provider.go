@@ -31,7 +31,7 @@ another provider. If the provider comes back, the lost machines are deleted imme
 			req := &provisionrv1.LoseProviderRequest{Name: args[0], RequestId: requestID()}
 			if !yes {
 				req.DryRun = true
-				r, err := c.infra.LoseProvider(ctx, req)
+				r, err := c.Infra.LoseProvider(ctx, req)
 				if err != nil {
 					return err
 				}
@@ -39,12 +39,12 @@ another provider. If the provider comes back, the lost machines are deleted imme
 				if len(r.GetMachines()) > 0 {
 					fmt.Fprintf(o.streams.Err, "lost with it: %s\n", strings.Join(r.GetMachines(), ", "))
 				}
-				if err := ask(ctx, o.streams, fmt.Sprintf("give up %s, with their disks?", counted(len(r.GetMachines()), "machine"))); err != nil {
+				if err := Confirm(ctx, o.streams, yes, fmt.Sprintf("give up %s, with their disks?", counted(len(r.GetMachines()), "machine"))); err != nil {
 					return err
 				}
 				req.DryRun = false
 			}
-			r, err := c.infra.LoseProvider(ctx, req)
+			r, err := c.Infra.LoseProvider(ctx, req)
 			if err != nil {
 				return err
 			}

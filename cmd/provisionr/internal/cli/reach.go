@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -43,7 +44,7 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 				}
 				req.Port, req.Protocol = uint32(n), protocol
 			}
-			r, err := c.pools.ListReach(ctx, req)
+			r, err := c.Pools.ListReach(ctx, req)
 			if err != nil {
 				return err
 			}
@@ -57,22 +58,16 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 }
 
 func reaches(all []*provisionrv1.Reach) view {
-	v := view{kind: "way in", header: []string{"TO", "FROM", "PORTS", "OPEN", "RULE", "CLOUD"}, wide: 6}
-	for _, r := range all {
-		v.items = append(v.items, r)
-	}
+	v := view{kind: "open port", header: []string{"TO", "FROM", "PORTS", "OPEN", "RULE", "CLOUD"}, wide: 6, items: messages(all)}
 	v.row = func(m proto.Message) []any {
 		r := m.(*provisionrv1.Reach)
 		ports := fmt.Sprintf("%s %d", r.Protocol, r.First)
 		if r.Last != r.First {
 			ports += fmt.Sprintf("-%d", r.Last)
 		}
-		open, rule := cell{"no", red}, r.Rule
+		open, rule := cell{"no", red}, cmp.Or(r.Rule, "none allows it")
 		if r.Open {
 			open = cell{"yes", green}
-		}
-		if rule == "" {
-			rule = "none allows it"
 		}
 		return []any{r.To, r.From, ports, open, rule, r.Cloud}
 	}

@@ -22,12 +22,12 @@ func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir st
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(c.explain(err), c.conn.Close()) }()
-	cluster, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	defer func() { err = errors.Join(c.explain(err), c.Close()) }()
+	cluster, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 	if err != nil {
 		return err
 	}
-	_, err = c.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
+	_, err = c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
 		ApiVersion: "provisionr/v1", Kind: "User", Metadata: &provisionrv1.Metadata{Name: user},
 		Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_ADMIN},
 	}}}}})

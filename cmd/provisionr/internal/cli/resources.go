@@ -34,8 +34,8 @@ func resources() []resource {
 }
 
 func getPools(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
-	return messages(r.GetPools(), err)
+	r, err := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+	return messages(r.GetPools()), err
 }
 
 func poolView() view {
@@ -52,8 +52,8 @@ func poolView() view {
 }
 
 func getMachines(ctx context.Context, c *client, pool string, gone bool) ([]proto.Message, error) {
-	r, err := c.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool, Gone: gone})
-	return messages(sortedMachines(r.GetMachines()), err)
+	r, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool, Gone: gone})
+	return messages(sortedMachines(r.GetMachines())), err
 }
 
 func machineView() view {
@@ -69,15 +69,12 @@ func machineView() view {
 
 // machineName is the slot, or the id of a machine that has none.
 func machineName(m *provisionrv1.Machine) string {
-	if slot := m.GetSpec().GetSlot(); slot != "" {
-		return slot
-	}
-	return m.GetMetadata().GetName()
+	return cmp.Or(m.GetSpec().GetSlot(), m.GetMetadata().GetName())
 }
 
 func getSlots(ctx context.Context, c *client, pool string, _ bool) ([]proto.Message, error) {
 	list, err := slots(ctx, c, pool)
-	return messages(list, err)
+	return messages(list), err
 }
 
 func slotView() view {
@@ -89,8 +86,8 @@ func slotView() view {
 }
 
 func getZones(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.infra.ListZones(ctx, &provisionrv1.ListInfraRequest{})
-	return messages(r.GetZones(), err)
+	r, err := c.Infra.ListZones(ctx, &provisionrv1.ListInfraRequest{})
+	return messages(r.GetZones()), err
 }
 
 func zoneView() view {
@@ -102,8 +99,8 @@ func zoneView() view {
 }
 
 func getNetworks(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.infra.ListNetworks(ctx, &provisionrv1.ListInfraRequest{})
-	return messages(r.GetNetworks(), err)
+	r, err := c.Infra.ListNetworks(ctx, &provisionrv1.ListInfraRequest{})
+	return messages(r.GetNetworks()), err
 }
 
 func networkView() view {
@@ -121,8 +118,8 @@ func networkView() view {
 }
 
 func getProviders(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
-	return messages(r.GetProviders(), err)
+	r, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
+	return messages(r.GetProviders()), err
 }
 
 func providerView() view {
@@ -138,8 +135,8 @@ func providerView() view {
 }
 
 func getEvents(ctx context.Context, c *client, pool string, _ bool) ([]proto.Message, error) {
-	r, err := c.events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: pool})
-	return messages(r.GetEvents(), err)
+	r, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: pool})
+	return messages(r.GetEvents()), err
 }
 
 func eventView() view {
@@ -156,17 +153,12 @@ func eventView() view {
 
 // eventSubject is the machine, else the pool, that an event is about.
 func eventSubject(e *provisionrv1.Event) string {
-	for _, name := range []string{e.GetSlot(), e.GetMachine(), e.GetPool()} {
-		if name != "" {
-			return name
-		}
-	}
-	return ""
+	return cmp.Or(e.GetSlot(), e.GetMachine(), e.GetPool())
 }
 
 func getUsers(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
-	return messages(r.GetUsers(), err)
+	r, err := c.Access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
+	return messages(r.GetUsers()), err
 }
 
 func userView() view {
@@ -182,8 +174,8 @@ func userView() view {
 }
 
 func getTokens(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.access.ListTokens(ctx, &provisionrv1.ListTokensRequest{})
-	return messages(r.GetTokens(), err)
+	r, err := c.Access.ListTokens(ctx, &provisionrv1.ListTokensRequest{})
+	return messages(r.GetTokens()), err
 }
 
 func tokenView() view {

@@ -72,7 +72,7 @@ func newRolloutPause(o *options) *cobra.Command {
 Turns in progress finish, and failed machines are still repaired. A pause with --all is independent
 of the pauses of individual pools: resume each separately.`, &all,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
-			return c.rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
+			return c.Rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to show in rollout status")
 	return cmd
@@ -83,7 +83,7 @@ func newRolloutResume(o *options) *cobra.Command {
 	return o.newSteerCommand("resume POOL | resume --all", "Continue a paused, halted or waiting rollout",
 		`End a pause, retry a halted rollout, or approve a rollout that is waiting after its first wave.`, &all,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
-			return c.rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, RequestId: requestID()})
+			return c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, RequestId: requestID()})
 		})
 }
 
@@ -94,7 +94,7 @@ func newRolloutAbort(o *options) *cobra.Command {
 
 Machines that already have the change keep it. Use "rollout undo" to revert them.`, nil,
 		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
-			return c.rollouts.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
+			return c.Rollouts.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	return cmd

@@ -23,12 +23,12 @@ func newRolloutHistory(o *options) *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.rollouts.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: args[0]})
+			r, err := c.Rollouts.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: args[0]})
 			if err != nil {
 				return err
 			}
 			v := revisionView()
-			v.items, _ = messages(r.GetRevisions(), nil)
+			v.items = messages(r.GetRevisions())
 			return v.print(o.streams, f)
 		}),
 	}
@@ -73,7 +73,7 @@ too, or the next apply brings the change back.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			plan, err := c.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: to, DryRun: true})
+			plan, err := c.Rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: to, DryRun: true})
 			if err != nil {
 				return err
 			}
@@ -82,12 +82,10 @@ too, or the next apply brings the change back.`,
 			if countRefused(changes) > 0 {
 				return providerRefusal(1)
 			}
-			if !yes {
-				if err := ask(ctx, o.streams, fmt.Sprintf("roll pool %s back to generation %d?", args[0], plan.GetTo())); err != nil {
-					return err
-				}
+			if err := Confirm(ctx, o.streams, yes, fmt.Sprintf("roll pool %s back to generation %d?", args[0], plan.GetTo())); err != nil {
+				return err
 			}
-			r, err := c.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: requestID()})
+			r, err := c.Rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: requestID()})
 			if err != nil {
 				return err
 			}
@@ -144,7 +142,7 @@ they differ.`,
 			between[i] = n
 		}
 		return o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: args[0], From: between[0], To: between[1]})
+			r, err := c.Rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: args[0], From: between[0], To: between[1]})
 			if err != nil {
 				return err
 			}

@@ -27,7 +27,7 @@ With --wait, follow the rollout until it is proven on all machines. The exit cod
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if len(args) == 0 {
-				r, err := c.rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
+				r, err := c.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
 				if err != nil {
 					return err
 				}
@@ -39,13 +39,13 @@ With --wait, follow the rollout until it is proven on all machines. The exit cod
 					return untilReady(ctx, c, o.streams, bound, pools, false)
 				}
 				v := rolloutView()
-				v.items, _ = messages(r.GetRollouts(), nil)
+				v.items = messages(r.GetRollouts())
 				return v.print(o.streams, f)
 			}
 			if wait {
 				return untilReady(ctx, c, o.streams, bound, args, false)
 			}
-			r, err := c.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: args[0]})
+			r, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: args[0]})
 			if err != nil {
 				return err
 			}

@@ -22,7 +22,7 @@ type exit int
 
 func (e exit) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
-// Exit codes beside 0 and those of remote commands.
+// Exit codes, other than 0 and those of remote commands.
 const (
 	exitError       exit = 1
 	exitChanges     exit = 2
@@ -95,6 +95,8 @@ func Main(root *cobra.Command, s Streams, args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop)
+	version.Detect()
+	root.Version = version.Version
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	var code exit

@@ -35,7 +35,7 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			return errs.New(errs.Invalid, "cannot scale pool %s: %q is not a number of machines", args[0], args[1])
 		}
 		return o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: requestID()}); err != nil {
+			if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: requestID()}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "pool %s is to have %s\n", args[0], counted(int(n), "machine"))

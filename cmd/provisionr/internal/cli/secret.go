@@ -21,10 +21,7 @@ import (
 const maxSecret = 64 << 10
 
 func newSecret(o *options) *cobra.Command {
-	var (
-		file string
-		list output
-	)
+	var file string
 	set := &cobra.Command{
 		Use:   "set NAME [--from-file FILE | -]",
 		Short: "Create or update a secret",
@@ -44,7 +41,7 @@ with {{ secret "NAME" }}.`,
 			return err
 		}
 		return o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: requestID()}); err != nil {
+			if _, err := c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: requestID()}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "set secret %s\n", args[0])
@@ -52,22 +49,14 @@ with {{ secret "NAME" }}.`,
 		})(cmd, args)
 	}
 	set.Flags().StringVar(&file, "from-file", "", "read the value from this file, including any trailing newline")
-	all := &cobra.Command{
-		Use:   "list",
-		Short: "List secrets, without their values",
-		Args:  cobra.NoArgs,
-		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			return runGet(ctx, c, o.streams, resourceOf("secrets"), getFlags{output: list}, nil)
-		}),
-	}
-	list.register(all)
+	all := o.newListCommand("list", "List secrets, without their values", "secrets")
 	remove := &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Delete a secret that no pool refers to",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("secrets")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.secrets.DeleteSecret(ctx, &provisionrv1.DeleteSecretRequest{Name: args[0], RequestId: requestID()}); err != nil {
+			if _, err := c.Secrets.DeleteSecret(ctx, &provisionrv1.DeleteSecretRequest{Name: args[0], RequestId: requestID()}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "deleted secret %s\n", args[0])
@@ -77,7 +66,7 @@ with {{ secret "NAME" }}.`,
 	return group("secret", "Manage secrets", set, all, remove)
 }
 
-// secretValue reads a value from where the arguments say.
+// secretValue reads a value from a file, standard input or a prompt.
 func secretValue(s Streams, args []string, file string) (value []byte, err error) {
 	switch {
 	case len(args) > 1 && (args[1] != "-" || file != ""):
@@ -93,7 +82,7 @@ func secretValue(s Streams, args []string, file string) (value []byte, err error
 	case len(args) > 1:
 		return readSecretValue(s.In)
 	}
-	fd, ok := descriptor(s.In)
+	fd, ok := terminalFD(s.In)
 	if !ok {
 		return nil, errs.New(errs.Invalid, "cannot ask for the value: the input is not a terminal").WithHint("use --from-file FILE, or - to read standard input")
 	}
@@ -124,8 +113,8 @@ func readSecretValue(r io.Reader) ([]byte, error) {
 }
 
 func getSecrets(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{})
-	return messages(r.GetSecrets(), err)
+	r, err := c.Secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{})
+	return messages(r.GetSecrets()), err
 }
 
 func secretView() view {

@@ -21,7 +21,7 @@ func newLogout(o *options) *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
 			// An unauthenticated session has ended already.
-			if _, err := c.access.EndSession(ctx, &provisionrv1.EndSessionRequest{}); err != nil && !errs.Is(errs.FromRPC(err), errs.Unauthenticated) {
+			if _, err := c.Access.EndSession(ctx, &provisionrv1.EndSessionRequest{}); err != nil && !errs.Is(errs.FromRPC(err), errs.Unauthenticated) {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "signed out of context %s\n", c.context.Name)
@@ -37,7 +37,7 @@ func newWhoami(o *options) *cobra.Command {
 		Short: "Show your user, roles and credential",
 		Args:  cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.access.GetSession(ctx, &provisionrv1.GetSessionRequest{})
+			r, err := c.Access.GetSession(ctx, &provisionrv1.GetSessionRequest{})
 			if err != nil {
 				return err
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// chunkSize is what one message of a restore carries, in bytes.
+// chunkSize is the size of each message of a restore, in bytes.
 const chunkSize = 256 << 10
 
 func newSnapshot(o *options) *cobra.Command {
@@ -39,10 +39,8 @@ func newSnapshot(o *options) *cobra.Command {
 		Short: "Replace the cluster's state with a snapshot",
 		Args:  cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if !yes {
-				if err := ask(ctx, o.streams, "replace the whole state of the cluster?"); err != nil {
-					return err
-				}
+			if err := Confirm(ctx, o.streams, yes, "replace the whole state of the cluster?"); err != nil {
+				return err
 			}
 			if err := restoreSnapshot(ctx, c, args[0]); err != nil {
 				return err
@@ -55,9 +53,9 @@ func newSnapshot(o *options) *cobra.Command {
 	return group("snapshot", "Save or restore the whole state", save, restore)
 }
 
-// saveSnapshot writes beside the file and renames, so that a half snapshot never has its name.
+// saveSnapshot writes a temporary file and renames it, so that path never holds a partial snapshot.
 func saveSnapshot(ctx context.Context, c *client, path string) (n int64, err error) {
-	stream, err := c.cluster.SaveSnapshot(ctx, &provisionrv1.SaveSnapshotRequest{})
+	stream, err := c.Cluster.SaveSnapshot(ctx, &provisionrv1.SaveSnapshotRequest{})
 	if err != nil {
 		return 0, err
 	}
@@ -104,7 +102,7 @@ func restoreSnapshot(ctx context.Context, c *client, path string) error {
 		return errs.New(errs.NotFound, "cannot read the snapshot: %w", err)
 	}
 	defer f.Close()
-	stream, err := c.cluster.RestoreSnapshot(ctx)
+	stream, err := c.Cluster.RestoreSnapshot(ctx)
 	if err != nil {
 		return err
 	}

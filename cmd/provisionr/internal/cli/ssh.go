@@ -56,7 +56,7 @@ func runSSH(ctx context.Context, c *client, s Streams, f sshFlags, name string, 
 	if user, machine, ok := strings.Cut(name, "@"); ok {
 		f.user, name = user, machine
 	}
-	m, err := c.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func runSSH(ctx context.Context, c *client, s Streams, f sshFlags, name string, 
 	if err != nil {
 		return err
 	}
-	// The key is good for one login, and is on disk no longer than that.
+	// The key exists only for this login.
 	dir, err := os.MkdirTemp("", "provisionr-ssh-")
 	if err != nil {
 		return errs.New(errs.Internal, "cannot create a directory for the key: %w", err)
@@ -99,7 +99,6 @@ func runSSH(ctx context.Context, c *client, s Streams, f sshFlags, name string, 
 	return runAttached(ctx, s, "ssh", args)
 }
 
-// sshAddress is where a machine is reached.
 func sshAddress(m *provisionrv1.Machine, name string, vpn bool) (string, error) {
 	status := m.GetStatus()
 	switch {
@@ -147,7 +146,7 @@ func hostArgs(ctx context.Context, c *client, dir string, m *provisionrv1.Machin
 
 // accountOf returns the account to log in as, or an error if the pool has none.
 func accountOf(ctx context.Context, c *client, pool string, principals []string) (string, error) {
-	p, err := c.pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool})
+	p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool})
 	if err != nil {
 		return "", err
 	}
@@ -182,7 +181,7 @@ func accountIn(p *provisionrv1.Pool, principals []string) string {
 	return ""
 }
 
-// knownHosts returns the context's file of host keys, with its folder made.
+// knownHosts returns the path of the context's known_hosts file, and creates its directory.
 func knownHosts(contextName string) (string, error) {
 	path, err := contexts.DefaultPath()
 	if err != nil {

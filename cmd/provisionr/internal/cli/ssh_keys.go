@@ -57,7 +57,7 @@ func certify(ctx context.Context, c *client, dir string, ttl time.Duration) ([]s
 	if err != nil {
 		return nil, err
 	}
-	signed, err := c.access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(wire)), ttl))
+	signed, err := c.Access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(wire)), ttl))
 	switch kind := errs.KindOf(errs.FromRPC(err)); {
 	case err == nil:
 	case kind == errs.Denied || kind == errs.Unsupported || kind == errs.Unavailable:
@@ -76,9 +76,9 @@ func signRequest(publicKey string, ttl time.Duration) *provisionrv1.SignSshKeyRe
 	return r
 }
 
-// authorityLines are lines of known_hosts(5) for the machines of all domains. A server of an older version has none.
+// authorityLines returns the known_hosts(5) lines that trust the cluster's host certificates. Older servers have none.
 func authorityLines(ctx context.Context, c *client) ([]string, error) {
-	found, err := c.access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
+	found, err := c.Access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
 	if errs.Is(errs.FromRPC(err), errs.Unsupported) {
 		return nil, nil
 	}
@@ -116,7 +116,7 @@ Your resolver must forward queries for the cluster's domain to the servers. If i
 			if len(lines) == 0 {
 				return errs.New(errs.Unavailable, "the cluster has no SSH authority yet").WithHint("it is created once all servers run this version")
 			}
-			found, err := c.access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
+			found, err := c.Access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
 			if err != nil {
 				return err
 			}
@@ -147,7 +147,7 @@ It is written next to the key as FILE-cert.pub, where ssh and ssh-add find it.`,
 			if err != nil {
 				return errs.New(errs.Invalid, "cannot read the public key: %w", err)
 			}
-			signed, err := c.access.SignSshKey(ctx, signRequest(string(key), ttl))
+			signed, err := c.Access.SignSshKey(ctx, signRequest(string(key), ttl))
 			if err != nil {
 				return err
 			}

@@ -90,7 +90,7 @@ func setUpSSH(ctx context.Context, c *client, vpn bool) (string, []sshHost, erro
 	if err != nil {
 		return "", nil, err
 	}
-	found, err := c.access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
+	found, err := c.Access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
 	if err != nil {
 		return "", nil, err
 	}
@@ -134,11 +134,11 @@ func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''
 
 // sshHosts lists the machines that have joined and are not leaving. While a slot has two, the older one still has the name.
 func sshHosts(ctx context.Context, c *client, principals []string, vpn bool) ([]sshHost, error) {
-	machines, err := c.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
+	machines, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
 	if err != nil {
 		return nil, err
 	}
-	list, err := c.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+	list, err := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
 	if err != nil {
 		return nil, err
 	}

@@ -16,8 +16,8 @@ type Streams struct {
 // System returns the streams of the process.
 func System() Streams { return Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr} }
 
-// descriptor returns the file descriptor of a terminal.
-func descriptor(stream any) (int, bool) {
+// terminalFD returns the file descriptor of a terminal.
+func terminalFD(stream any) (int, bool) {
 	f, ok := stream.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return 0, false
@@ -26,13 +26,13 @@ func descriptor(stream any) (int, bool) {
 }
 
 func isTerminal(stream any) bool {
-	_, ok := descriptor(stream)
+	_, ok := terminalFD(stream)
 	return ok
 }
 
-// size returns the columns and rows of a terminal.
-func size(stream any) (width, height int, ok bool) {
-	fd, ok := descriptor(stream)
+// terminalSize returns the columns and rows of a terminal.
+func terminalSize(stream any) (width, height int, ok bool) {
+	fd, ok := terminalFD(stream)
 	if !ok {
 		return 0, 0, false
 	}

@@ -85,25 +85,25 @@ func include[Request any, Response proto.Message](ctx context.Context, b *bundle
 
 func (b *bundle) collect(ctx context.Context, c *client) error {
 	const stale = provisionrv1.Consistency_CONSISTENCY_STALE
-	cluster, err := c.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: stale})
+	cluster, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: stale})
 	if err != nil {
 		return err
 	}
 	b.names, b.responses = []string{"cluster.yaml"}, []proto.Message{cluster}
 	infra := &provisionrv1.ListInfraRequest{Consistency: stale}
-	include(ctx, b, "servers.yaml", c.cluster.ListMembers, &provisionrv1.ListMembersRequest{})
-	include(ctx, b, "providers.yaml", c.infra.ListProviders, infra)
-	include(ctx, b, "networks.yaml", c.infra.ListNetworks, infra)
-	include(ctx, b, "zones.yaml", c.infra.ListZones, infra)
-	include(ctx, b, "vpns.yaml", c.vpns.ListVpns, infra)
-	include(ctx, b, "machines.yaml", c.machines.ListMachines, &provisionrv1.ListMachinesRequest{Consistency: stale, Gone: true})
-	include(ctx, b, "rollouts.yaml", c.rollouts.ListRollouts, &provisionrv1.ListRolloutsRequest{Consistency: stale})
-	include(ctx, b, "workflows.yaml", c.workflows.ListWorkflows, &provisionrv1.ListWorkflowsRequest{Consistency: stale})
-	include(ctx, b, "workflow-runs.yaml", c.workflows.ListWorkflowRuns, &provisionrv1.ListWorkflowRunsRequest{Consistency: stale})
-	include(ctx, b, "events.yaml", c.events.ListEvents, &provisionrv1.ListEventsRequest{Limit: 10000})
-	for _, p := range include(ctx, b, "pools.yaml", c.pools.ListPools, &provisionrv1.ListPoolsRequest{Consistency: stale}).GetPools() {
+	include(ctx, b, "servers.yaml", c.Cluster.ListMembers, &provisionrv1.ListMembersRequest{})
+	include(ctx, b, "providers.yaml", c.Infra.ListProviders, infra)
+	include(ctx, b, "networks.yaml", c.Infra.ListNetworks, infra)
+	include(ctx, b, "zones.yaml", c.Infra.ListZones, infra)
+	include(ctx, b, "vpns.yaml", c.Vpns.ListVpns, infra)
+	include(ctx, b, "machines.yaml", c.Machines.ListMachines, &provisionrv1.ListMachinesRequest{Consistency: stale, Gone: true})
+	include(ctx, b, "rollouts.yaml", c.Rollouts.ListRollouts, &provisionrv1.ListRolloutsRequest{Consistency: stale})
+	include(ctx, b, "workflows.yaml", c.Workflows.ListWorkflows, &provisionrv1.ListWorkflowsRequest{Consistency: stale})
+	include(ctx, b, "workflow-runs.yaml", c.Workflows.ListWorkflowRuns, &provisionrv1.ListWorkflowRunsRequest{Consistency: stale})
+	include(ctx, b, "events.yaml", c.Events.ListEvents, &provisionrv1.ListEventsRequest{Limit: 10000})
+	for _, p := range include(ctx, b, "pools.yaml", c.Pools.ListPools, &provisionrv1.ListPoolsRequest{Consistency: stale}).GetPools() {
 		name := p.GetMetadata().GetName()
-		if r := include(ctx, b, "proofs/"+name+".yaml", c.pools.ListProofs, &provisionrv1.ListProofsRequest{Pool: name, Consistency: stale}); r != nil {
+		if r := include(ctx, b, "proofs/"+name+".yaml", c.Pools.ListProofs, &provisionrv1.ListProofsRequest{Pool: name, Consistency: stale}); r != nil {
 			r.Machines = nil
 			r.Proofs = slices.DeleteFunc(r.Proofs, func(p *provisionrv1.Proof) bool { return p.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN })
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"io"
 	"strings"
 	"time"
@@ -76,7 +77,7 @@ func (t *table) write(w io.Writer, colour bool) error {
 	return err
 }
 
-// clean makes a text fit for one line of a terminal.
+// clean replaces line breaks and tabs with spaces, and removes other control characters.
 func clean(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\n' || r == '\t' || r == '\r' {
@@ -97,7 +98,7 @@ func short(s string, n int) string {
 	return string([]rune(s)[:max(n-1, 0)]) + "…"
 }
 
-// age is how long ago a time was, as 5s, 3m, 2h or 4d.
+// age formats the time since t, such as 5s, 3m, 2h or 4d.
 func age(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
@@ -114,9 +115,4 @@ func age(t *timestamppb.Timestamp) string {
 	}
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
+func orDash(s string) string { return cmp.Or(s, "-") }

@@ -26,11 +26,11 @@ cloud-init. For every other machine, the tokens are replaced by placeholders.`,
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if address != "" {
-				if _, err := c.machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: requestID()}); err != nil {
+				if _, err := c.Machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: requestID()}); err != nil {
 					return err
 				}
 			}
-			r, err := c.machines.GetUserData(ctx, &provisionrv1.GetMachineRequest{Name: args[0]})
+			r, err := c.Machines.GetUserData(ctx, &provisionrv1.GetMachineRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}

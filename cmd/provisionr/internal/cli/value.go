@@ -71,7 +71,7 @@ func ownMessage(m *provisionrv1.Machine) string {
 		if s.GetAgent().GetConverged() {
 			return ""
 		}
-		return s.GetAgent().GetMessage() // what it is changing, or cannot change, while it serves
+		return s.GetAgent().GetMessage() // its current activity or error
 	case s.GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && s.GetAgent().GetMessage() != "":
 		return s.GetAgent().GetMessage()
 	case s.GetPhase() == provisionrv1.Phase_PHASE_BOOTING && s.GetBootStage() != "":

@@ -49,7 +49,7 @@ The exit code is 1 if a proof fails or is missing.`,
 	return cmd
 }
 
-// matrix is what is proven about the machines of a pool.
+// matrix holds a pool's proofs by machine and assumption.
 type matrix struct {
 	pool        string
 	machines    []*provisionrv1.Machine
@@ -60,7 +60,7 @@ type matrix struct {
 
 func runVerify(ctx context.Context, c *client, s Streams, f verifyFlags, pools []string) error {
 	if len(pools) == 0 {
-		list, err := c.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+		list, err := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
 		if err != nil {
 			return err
 		}
@@ -92,9 +92,9 @@ func runVerify(ctx context.Context, c *client, s Streams, f verifyFlags, pools [
 
 func proofsOf(ctx context.Context, c *client, f verifyFlags, pool string) (*provisionrv1.ListProofsResponse, error) {
 	if f.cached {
-		return c.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool})
+		return c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool})
 	}
-	return c.pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: pool, Timeout: durationpb.New(f.timeout)})
+	return c.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: pool, Timeout: durationpb.New(f.timeout)})
 }
 
 func newMatrix(pool string, r *provisionrv1.ListProofsResponse) matrix {
@@ -108,7 +108,7 @@ func newMatrix(pool string, r *provisionrv1.ListProofsResponse) matrix {
 			m.assumptions = append(m.assumptions, p.Assumption)
 		}
 	}
-	// In the order in which spec lists them; unknown ones, of a newer agent, come last.
+	// Sort in the order of spec.Assumptions. Those that only a newer agent has come last.
 	place := func(a string) int {
 		if i := slices.Index(spec.Assumptions(), a); i >= 0 {
 			return i
@@ -190,15 +190,15 @@ func proofCell(s provisionrv1.ProofState) cell {
 }
 
 const (
-	// widestMatrix is the number of machines up to which they are columns, since assumptions have the longer names.
+	// widestMatrix is the largest number of machines shown as columns. Larger pools get one row per machine.
 	widestMatrix = 10
-	// matrixWidth is how wide the matrix may be where the output is no terminal.
+	// matrixWidth is the line width if the output is not a terminal.
 	matrixWidth = 120
 )
 
 func (m matrix) write(w io.Writer) error {
 	width := matrixWidth
-	if columns, _, ok := size(w); ok {
+	if columns, _, ok := terminalSize(w); ok {
 		width = columns
 	}
 	for i, t := range m.tables(width) {
@@ -213,8 +213,7 @@ func (m matrix) write(w io.Writer) error {
 	return nil
 }
 
-// tables lays the matrix out as one table, or as several below each other where one would be wider than the terminal. Each has
-// all rows, and at least one column.
+// tables splits the matrix by columns into tables that fit the width. Each has all rows and at least one column.
 func (m matrix) tables(width int) []*table {
 	var machines, ids []string
 	for _, machine := range m.machines {
@@ -251,10 +250,10 @@ func (m matrix) tables(width int) []*table {
 	return out
 }
 
-// columnWidth is that of a column of outcomes with the space before it: FAIL is the longest of them.
+// columnWidth includes the gap before the column. FAIL is the longest outcome.
 func columnWidth(header string) int { return 3 + max(utf8.RuneCountInString(header), len("FAIL")) }
 
-// writeDetails says why proofs failed or are impossible, and sums up.
+// writeDetails prints the reasons for failed and unprovable proofs, and the totals.
 func (m matrix) writeDetails(w io.Writer) {
 	counts := map[provisionrv1.ProofState]int{}
 	reasons := map[string][]string{}
@@ -311,10 +310,5 @@ func writeProofsJSON(w io.Writer, matrices []matrix) error {
 			}
 		}
 	}
-	text, err := spec.MarshalJSON(response)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(text)
-	return err
+	return writeJSON(w, response)
 }

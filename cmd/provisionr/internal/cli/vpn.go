@@ -32,17 +32,6 @@ type peerFlags struct {
 }
 
 func newVPN(o *options) *cobra.Command {
-	listed := func(use, short, kind string) *cobra.Command {
-		var list output
-		cmd := &cobra.Command{
-			Use: use, Short: short, Args: cobra.NoArgs,
-			RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-				return runGet(ctx, c, o.streams, resourceOf(kind), getFlags{output: list}, nil)
-			}),
-		}
-		list.register(cmd)
-		return cmd
-	}
 	var f peerFlags
 	add := &cobra.Command{
 		Use:   "add-peer NAME --vpn VPN",
@@ -76,7 +65,7 @@ previous configuration.`,
 			if err != nil {
 				return err
 			}
-			r, err := c.vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: args[0]})
+			r, err := c.Vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -91,7 +80,7 @@ previous configuration.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("vpn-peers")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.vpns.DeleteVpn(ctx, &provisionrv1.DeleteInfraRequest{Kind: "vpn-peers", Name: args[0], RequestId: requestID()}); err != nil {
+			if _, err := c.Vpns.DeleteVpn(ctx, &provisionrv1.DeleteInfraRequest{Kind: "vpn-peers", Name: args[0], RequestId: requestID()}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "deleted vpn peer %s\n", args[0])
@@ -99,14 +88,14 @@ previous configuration.`,
 		}),
 	}
 	return group("vpn", "Manage VPN devices (create VPNs with apply)",
-		listed("list", "List VPNs", "vpns"), listed("peers", "List the devices in VPNs", "vpn-peers"), add, config, remove)
+		o.newListCommand("list", "List VPNs", "vpns"), o.newListCommand("peers", "List the devices in VPNs", "vpn-peers"), add, config, remove)
 }
 
 func addPeer(ctx context.Context, c *client, s Streams, f peerFlags, name string) error {
 	if f.vpn == "" {
 		return errs.New(errs.Invalid, "cannot add a peer: --vpn is required").WithHint("`provisionr vpn list` shows the available VPNs")
 	}
-	peers, err := c.vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
+	peers, err := c.Vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
 	if err != nil {
 		return err
 	}
@@ -159,17 +148,17 @@ func makePeer(ctx context.Context, c *client, f peerFlags, name string) (string,
 		ApiVersion: spec.APIVersion, Kind: "VpnPeer", Metadata: &provisionrv1.Metadata{Name: name},
 		Spec: &provisionrv1.VpnPeerSpec{Vpn: f.vpn, PublicKey: base64.StdEncoding.EncodeToString(private.PublicKey().Bytes()), Routes: f.routes},
 	}}}
-	if _, err := c.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{peer}, RequestId: requestID()}); err != nil {
+	if _, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{peer}, RequestId: requestID()}); err != nil {
 		return "", err
 	}
-	r, err := c.vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: name})
+	r, err := c.Vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: name})
 	if err != nil {
 		return "", err
 	}
 	return strings.Replace(r.Config, noKey, "PrivateKey = "+base64.StdEncoding.EncodeToString(private.Bytes())+"\n", 1), nil
 }
 
-// savedKey reads a private key from a file that holds nothing else, or from a configuration. No file gives no key.
+// savedKey reads a private key from a key file or a wg-quick configuration. An empty path returns "".
 func savedKey(path string) (string, error) {
 	if path == "" {
 		return "", nil
@@ -230,8 +219,8 @@ func drawQR(w io.Writer, text string) error {
 }
 
 func getVpns(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.vpns.ListVpns(ctx, &provisionrv1.ListInfraRequest{})
-	return messages(r.GetVpns(), err)
+	r, err := c.Vpns.ListVpns(ctx, &provisionrv1.ListInfraRequest{})
+	return messages(r.GetVpns()), err
 }
 
 func vpnView() view {
@@ -244,8 +233,8 @@ func vpnView() view {
 }
 
 func getVpnPeers(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
-	return messages(r.GetPeers(), err)
+	r, err := c.Vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
+	return messages(r.GetPeers()), err
 }
 
 func vpnPeerView() view {

@@ -71,7 +71,7 @@ func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r reso
 	defer cancel()
 	var subjects objectSet
 	pending := []string{"an answer from a server"}
-	err = observe(bounded, c, r, f.selection, names, func(now objectSet) (bool, error) {
+	err = watchObjects(bounded, c, r, f.selection, names, func(now objectSet) (bool, error) {
 		if subjects == nil || !deleted {
 			subjects = maps.Clone(now)
 		}

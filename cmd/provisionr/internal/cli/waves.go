@@ -34,7 +34,7 @@ func generationProven(p *provisionrv1.Pool, now scene) bool {
 	return true
 }
 
-// rollout returns how far a pool's change is, or nil where the servers do not say.
+// rollout returns a pool's rollout status, or nil if the servers report none.
 func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
 	for _, r := range s.rollouts {
 		if r.GetPool() == pool {
@@ -44,17 +44,17 @@ func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
 	return nil
 }
 
-// failsFor is how long machines may fail without any progress before a wait gives up. It allows for transient failures.
-const failsFor = time.Minute
+// stallTimeout is how long machines may fail without any progress before a wait gives up. It allows for transient failures.
+const stallTimeout = time.Minute
 
-// stalling detects rollouts in which machines fail and nothing progresses.
-type stalling struct {
+// stallDetector detects rollouts in which machines fail and nothing progresses.
+type stallDetector struct {
 	what  string
 	since time.Time
 }
 
 // checkStalled returns an error if the rollout needs an operator: it is halted, or machines have been failing without progress.
-func (s *stalling) checkStalled(r *provisionrv1.RolloutStatus, now time.Time) error {
+func (s *stallDetector) checkStalled(r *provisionrv1.RolloutStatus, now time.Time) error {
 	if r.GetState() == "halted" {
 		return rolloutError(r, fmt.Sprintf("generation %d of pool %s is halted: %s", r.GetGeneration(), r.GetPool(), r.GetReason()))
 	}
@@ -69,7 +69,7 @@ func (s *stalling) checkStalled(r *provisionrv1.RolloutStatus, now time.Time) er
 		s.what, s.since = what, now
 		return nil
 	}
-	if now.Sub(s.since) < failsFor {
+	if now.Sub(s.since) < stallTimeout {
 		return nil
 	}
 	return rolloutError(r, fmt.Sprintf("pool %s is not becoming ready: %s; the servers keep retrying", r.GetPool(), first))
@@ -98,8 +98,8 @@ type waves struct {
 	waits  map[string]string
 }
 
-// news returns one line for each change since the previous call.
-func (w *waves) news(now scene) []string {
+// newLines returns one line for each change since the previous call.
+func (w *waves) newLines(now scene) []string {
 	if w.states == nil {
 		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
 	}
@@ -136,7 +136,7 @@ func (w *waves) news(now scene) []string {
 	return out
 }
 
-// waitsFor says what holds up a pool's change, if something does, and the command that changes that.
+// waitsFor describes what blocks a rollout and the command that unblocks it, or returns "".
 func waitsFor(r *provisionrv1.RolloutStatus) string {
 	if r.GetState() != "waiting" && r.GetState() != "paused" {
 		return ""
@@ -148,7 +148,7 @@ func waitsFor(r *provisionrv1.RolloutStatus) string {
 	return line
 }
 
-// turnMessage says what a machine that serves does in its turn, or needs one for.
+// turnMessage describes a ready machine's current or pending interruption, or returns "".
 func turnMessage(s *provisionrv1.MachineStatus) string {
 	switch {
 	case s.GetTurn() != nil:

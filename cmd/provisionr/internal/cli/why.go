@@ -26,7 +26,7 @@ A deleted machine can be explained by its ID for an hour.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: o.completeNames(resourceOf("machines")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: strings.TrimPrefix(args[0], "machine/")})
+			r, err := c.Machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: strings.TrimPrefix(args[0], "machine/")})
 			if err != nil {
 				return err
 			}
@@ -53,11 +53,5 @@ func writeExplanation(w io.Writer, r *provisionrv1.MachineExplanation) {
 		t.add(when, index, step.GetStage(), orDash(step.GetBy()), what)
 	}
 	fmt.Fprintf(w, "%s\n\n%s\n", strings.Join(t.lines(colours(w)), "\n"), clean(r.GetSummary()))
-	var remedies table
-	for _, remedy := range r.GetRemedies() {
-		remedies.add(remedy.GetCommand(), remedy.GetEffect())
-	}
-	for _, line := range remedies.lines(false) {
-		fmt.Fprintln(w, "  "+line)
-	}
+	writeRemedies(w, r.GetRemedies())
 }

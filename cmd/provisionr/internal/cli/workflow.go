@@ -50,17 +50,17 @@ execute a run, so it continues when this command exits or the leader changes.`
 }
 
 func getRuns(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{})
-	return messages(r.GetRuns(), err)
+	r, err := c.Workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{})
+	return messages(r.GetRuns()), err
 }
 
 func getWorkflows(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message, error) {
-	r, err := c.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
+	r, err := c.Workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
 	var all []*provisionrv1.Workflow
 	for _, w := range r.GetWorkflows() {
 		all = append(all, w.GetWorkflow())
 	}
-	return messages(all, err)
+	return messages(all), err
 }
 
 func workflowView() view {
@@ -87,7 +87,7 @@ func newWorkflowList(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List workflows, with their last run and the next one", Args: cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
+			r, err := c.Workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
 			if err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ func newWorkflowTriggers(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use: "triggers", Short: "List triggers with their last and next firing", Args: cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
+			r, err := c.Workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{})
 			if err != nil {
 				return err
 			}
@@ -173,7 +173,7 @@ func newWorkflowInstall(o *options) *cobra.Command {
 				return err
 			}
 			return o.run(func(ctx context.Context, c *client, _ []string) error {
-				if _, err := c.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()}); err != nil {
+				if _, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()}); err != nil {
 					return err
 				}
 				for _, name := range args {
@@ -191,7 +191,7 @@ func newWorkflowDelete(o *options) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflows")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: requestID()}); err != nil {
+			if _, err := c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: requestID()}); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "deleted workflow %s\n", args[0])
@@ -205,7 +205,7 @@ func newWorkflowRun(o *options) *cobra.Command {
 		parameters []string
 		key        string
 		dry        bool
-		f          following
+		f          followFlags
 	)
 	cmd := &cobra.Command{
 		Use: "run NAME [-p PARAMETER=VALUE]...", Short: "Start a workflow, and follow it",
@@ -224,9 +224,9 @@ func newWorkflowRun(o *options) *cobra.Command {
 				}
 				req.Parameters[name] = value
 			}
-			starting, stop := f.starting(ctx)
+			starting, stop := f.startContext(ctx)
 			defer stop()
-			r, err := c.workflows.RunWorkflow(starting, req)
+			r, err := c.Workflows.RunWorkflow(starting, req)
 			if err != nil {
 				return err
 			}
@@ -243,7 +243,7 @@ func newWorkflowRun(o *options) *cobra.Command {
 			if os.Getenv("RD_JOB_EXECID") != "" {
 				fmt.Fprintf(o.streams.Out, "RUNDECK:DATA:run=%s\n", name)
 			}
-			return f.follow(ctx, c, o.streams, name)
+			return f.followRun(ctx, c, o.streams, name)
 		}),
 	}
 	flags := cmd.Flags()
@@ -265,17 +265,17 @@ func newWorkflowRuns(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "runs", Short: "List runs, newest first", Args: cobra.NoArgs,
 		RunE: o.run(func(ctx context.Context, c *client, _ []string) error {
-			r, err := c.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: workflow, Active: active})
+			r, err := c.Workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: workflow, Active: active})
 			if err != nil {
 				return err
 			}
 			v := runView()
-			v.items, err = messages(r.GetRuns(), nil)
-			return errors.Join(err, v.print(o.streams, f))
+			v.items = messages(r.GetRuns())
+			return v.print(o.streams, f)
 		}),
 	}
-	cmd.Flags().StringVar(&workflow, "workflow", "", "only those of this workflow")
-	cmd.Flags().BoolVar(&active, "active", false, "only those that have not ended")
+	cmd.Flags().StringVar(&workflow, "workflow", "", "only runs of this workflow")
+	cmd.Flags().BoolVar(&active, "active", false, "only runs that have not ended")
 	f.register(cmd)
 	return cmd
 }
@@ -285,11 +285,11 @@ func newWorkflowShow(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show RUN", Short: "Show a run's progress and approvals", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
+			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			return f.message(o.streams.Out, r, func() { io.WriteString(o.streams.Out, strings.Join(tree(r, colours(o.streams.Out)), "\n")+"\n") })
+			return f.message(o.streams.Out, r, func() { io.WriteString(o.streams.Out, strings.Join(renderRun(r, colours(o.streams.Out)), "\n")+"\n") })
 		}),
 	}
 	f.register(cmd, "text", "json", "yaml")
@@ -297,7 +297,7 @@ func newWorkflowShow(o *options) *cobra.Command {
 }
 
 func newWorkflowLogs(o *options) *cobra.Command {
-	var f following
+	var f followFlags
 	var follow bool
 	cmd := &cobra.Command{
 		Use: "logs RUN", Short: "Print a run's commands and their output", Long: "Print a run's commands and their output.\n\nWith --follow: " + exitCodes,
@@ -305,9 +305,9 @@ func newWorkflowLogs(o *options) *cobra.Command {
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if follow {
 				f.lines = true
-				return f.follow(ctx, c, o.streams, args[0])
+				return f.followRun(ctx, c, o.streams, args[0])
 			}
-			r, err := c.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
+			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -326,7 +326,7 @@ func newWorkflowFiles(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "files RUN", Short: "Save the files that a run has collected", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			stream, err := c.workflows.GetWorkflowFiles(ctx, &provisionrv1.GetWorkflowFilesRequest{Name: args[0]})
+			stream, err := c.Workflows.GetWorkflowFiles(ctx, &provisionrv1.GetWorkflowFilesRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -359,21 +359,21 @@ func newWorkflowFiles(o *options) *cobra.Command {
 			}
 		}),
 	}
-	cmd.Flags().StringVar(&dir, "into", "", "folder to save them in (default: the name of the run)")
+	cmd.Flags().StringVar(&dir, "into", "", "directory to save them in (default: the name of the run)")
 	return cmd
 }
 
-func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
+func newWorkflowAnswer(o *options, approve bool) *cobra.Command {
 	use, done, short := "approve RUN", "approved", "Approve a run that is waiting"
-	if !yes {
+	if !approve {
 		use, done, short = "reject RUN --message WHY", "rejected", "Reject a run that is waiting, which ends it"
 	}
 	var comment string
-	var sure bool
+	var yes bool
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
+			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -385,12 +385,12 @@ func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
 			for _, line := range asked {
 				fmt.Fprintln(o.streams.Out, clean(line))
 			}
-			if yes && !sure {
-				if err := ask(ctx, o.streams, "approve this?"); err != nil {
+			if approve {
+				if err := Confirm(ctx, o.streams, yes, "approve this?"); err != nil {
 					return err
 				}
 			}
-			r, err = c.workflows.AnswerApproval(ctx, &provisionrv1.AnswerApprovalRequest{Name: args[0], Approve: yes, Comment: comment, Shown: asked})
+			r, err = c.Workflows.AnswerApproval(ctx, &provisionrv1.AnswerApprovalRequest{Name: args[0], Approve: approve, Comment: comment, Shown: asked})
 			if err != nil {
 				return err
 			}
@@ -399,8 +399,8 @@ func newWorkflowAnswer(o *options, yes bool) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVarP(&comment, "message", "m", "", "reason to record with the run")
-	if yes {
-		cmd.Flags().BoolVar(&sure, "yes", false, "skip the confirmation prompt")
+	if approve {
+		cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	}
 	return cmd
 }
@@ -410,7 +410,7 @@ func newWorkflowSteer(o *options, action, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: action + " RUN", Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflow-runs")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			r, err := c.workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: args[0], Action: action, Reason: reason})
+			r, err := c.Workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: args[0], Action: action, Reason: reason})
 			if err != nil {
 				return err
 			}

@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// patience is how long following a run continues without an answer from any server.
-	patience = 5 * time.Minute
+	// maxOutage is how long following a run continues without an answer from any server.
+	maxOutage = 5 * time.Minute
 	// cancelWithin bounds the calls that are made after an interrupt.
 	cancelWithin = 10 * time.Second
 )
 
-// following says how to follow a run.
-type following struct{ detach, lines, cancel bool }
+// followFlags control how a run is followed.
+type followFlags struct{ detach, lines, cancel bool }
 
-// starting returns the context of the call that starts a run. With --cancel-on-signal it briefly outlives an interrupt, because only
+// startContext returns the context of the call that starts a run. With --cancel-on-signal it briefly outlives an interrupt, because only
 // the response names the run to cancel.
-func (f following) starting(ctx context.Context) (context.Context, context.CancelFunc) {
+func (f followFlags) startContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if !f.cancel {
 		return context.WithCancel(ctx)
 	}
@@ -40,30 +40,26 @@ func (f following) starting(ctx context.Context) (context.Context, context.Cance
 	}
 }
 
-// follow shows a run until it ends, and turns its end into an exit code.
-func (f following) follow(ctx context.Context, c *client, s Streams, name string) error {
+// followRun shows a run until it ends, and turns its end into an exit code.
+func (f followFlags) followRun(ctx context.Context, c *client, s Streams, name string) error {
 	if f.detach {
 		fmt.Fprintf(s.Out, "run %s continues in the background: `provisionr workflow show %s`\n", name, name)
 		return nil
 	}
 	var show func(r *provisionrv1.WorkflowRun)
-	if width, height, ok := size(s.Out); ok && !f.lines {
+	if width, height, ok := terminalSize(s.Out); ok && !f.lines {
 		drawn := 0
 		show = func(r *provisionrv1.WorkflowRun) {
-			lines := tree(r, colours(s.Out))
+			lines := renderRun(r, colours(s.Out))
 			if r.GetEnded() == nil && len(lines) > height-1 {
 				lines = lines[len(lines)-height+1:]
-			}
-			back := ""
-			if drawn > 0 {
-				back = fmt.Sprintf("\x1b[%dA\r\x1b[J", drawn)
 			}
 			for i := range lines {
 				if r.GetEnded() == nil {
 					lines[i] = short(lines[i], width-1)
 				}
 			}
-			io.WriteString(s.Out, back+strings.Join(lines, "\n")+"\n")
+			io.WriteString(s.Out, eraseLines(drawn)+strings.Join(lines, "\n")+"\n")
 			drawn = len(lines)
 		}
 	} else {
@@ -76,7 +72,7 @@ func (f following) follow(ctx context.Context, c *client, s Streams, name string
 	}
 	revision, reached := uint64(0), time.Now()
 	for {
-		r, err := c.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: name, Revision: revision, Wait: durationpb.New(20 * time.Second)})
+		r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: name, Revision: revision, Wait: durationpb.New(20 * time.Second)})
 		switch {
 		case ctx.Err() != nil:
 			return f.interrupted(c, s, name)
@@ -84,28 +80,28 @@ func (f following) follow(ctx context.Context, c *client, s Streams, name string
 			revision, reached = r.GetRevision(), time.Now()
 			show(r)
 			if r.GetEnded() != nil {
-				return codeOf(r)
+				return exitCodeOf(r)
 			}
 		case errs.Is(errs.FromRPC(err), errs.Unavailable), errs.Is(errs.FromRPC(err), errs.Timeout):
-			if time.Since(reached) > patience {
-				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s continues in the background\n", patience, name)
+			if time.Since(reached) > maxOutage {
+				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s continues in the background\n", maxOutage, name)
 				return exitLost
 			}
-			_ = pause(ctx, time.Second)
+			pause(ctx, time.Second)
 		default:
 			return err
 		}
 	}
 }
 
-func (f following) interrupted(c *client, s Streams, name string) error {
+func (f followFlags) interrupted(c *client, s Streams, name string) error {
 	if !f.cancel {
 		fmt.Fprintf(s.Err, "stopped following: run %s continues\nhint: `provisionr workflow cancel %s` ends it\n", name, name)
 		return exitInterrupted
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), cancelWithin)
 	defer cancel()
-	if _, err := c.workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "cancel", Reason: "the command that followed it was interrupted"}); err != nil {
+	if _, err := c.Workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "cancel", Reason: "the command that followed it was interrupted"}); err != nil {
 		fmt.Fprintf(s.Err, "cannot cancel run %s: %v\n", name, errs.FromRPC(err))
 		return exitLost
 	}
@@ -113,7 +109,7 @@ func (f following) interrupted(c *client, s Streams, name string) error {
 	return exitStopped
 }
 
-func codeOf(r *provisionrv1.WorkflowRun) error {
+func exitCodeOf(r *provisionrv1.WorkflowRun) error {
 	switch r.GetState() {
 	case runstate.Succeeded:
 		return nil
@@ -137,8 +133,8 @@ func stateCell(state string) cell {
 	return cell{state, yellow}
 }
 
-// tree renders a run: its steps, their approvals, and the machines of the current step and of steps that failed.
-func tree(r *provisionrv1.WorkflowRun, colour bool) []string {
+// renderRun renders a run: its steps, their approvals, and the machines of the current step and of steps that failed.
+func renderRun(r *provisionrv1.WorkflowRun, colour bool) []string {
 	lines := []string{clean(runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))}
 	t := table{}
 	begun := 0
@@ -149,13 +145,13 @@ func tree(r *provisionrv1.WorkflowRun, colour bool) []string {
 		} else {
 			begun = int(s.GetStep()) + 1
 		}
-		t.add("  "+what, stateCell(s.GetState()), took(s.GetStarted().AsTime(), s.GetEnded().AsTime(), s.GetEnded() != nil), clean(s.GetReason()))
+		t.add("  "+what, stateCell(s.GetState()), elapsed(s.GetStarted().AsTime(), s.GetEnded().AsTime(), s.GetEnded() != nil), clean(s.GetReason()))
 		for _, a := range s.GetGate().GetAnswers() {
 			t.add("", "", "", clean(answerLine(a)))
 		}
 		if i == len(r.GetSteps())-1 || s.GetState() == runstate.Failed {
 			for _, m := range s.GetMachines() {
-				t.add("    "+m.GetName(), stateCell(m.GetState()), took(m.GetStarted().AsTime(), m.GetEnded().AsTime(), m.GetEnded() != nil), clean(m.GetReason()))
+				t.add("    "+m.GetName(), stateCell(m.GetState()), elapsed(m.GetStarted().AsTime(), m.GetEnded().AsTime(), m.GetEnded() != nil), clean(m.GetReason()))
 			}
 		}
 	}
@@ -195,7 +191,7 @@ func answerLine(a *provisionrv1.ApprovalAnswer) string {
 	return strings.TrimSuffix(line, ": ")
 }
 
-func took(from, to time.Time, ended bool) string {
+func elapsed(from, to time.Time, ended bool) string {
 	if from.Unix() <= 0 {
 		return ""
 	}

@@ -15,18 +15,18 @@ import (
 // saveAdmin writes the first administrator's credentials to dir and makes them the current context of the command line, if it can.
 func saveAdmin(dir, name, address string, c server.Credentials, s cli.Streams) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return errs.New(errs.Internal, "cannot keep the administrator's credentials: %w", err)
+		return errs.New(errs.Internal, "cannot save the administrator's credentials: %w", err)
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return errs.New(errs.Internal, "cannot keep the administrator's credentials: %w", err)
+		return errs.New(errs.Internal, "cannot save the administrator's credentials: %w", err)
 	}
 	for file, data := range map[string][]byte{"cert.pem": c.Certificate, "key.pem": c.Key, "ca.pem": c.Roots} {
 		if err := pki.WriteFile(filepath.Join(dir, file), data); err != nil {
 			return err
 		}
 	}
-	// The folder has a context file of its own, which is good wherever the folder is copied to.
+	// The directory gets its own context file with relative paths, so that it can be copied elsewhere.
 	if err := contexts.Set(filepath.Join(dir, "config.yaml"), adminContext("", name, address), true); err != nil {
 		return err
 	}
@@ -48,6 +48,6 @@ func useAdmin(dir, name, address string, s cli.Streams) {
 		err = contexts.Set(path, adminContext(dir, name, address), true)
 	}
 	if err != nil {
-		fmt.Fprintf(s.Err, "the command line does not know this cluster yet (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
+		fmt.Fprintf(s.Err, "cannot save a context for this cluster (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
 	}
 }

@@ -27,7 +27,7 @@ func (f *devFlags) runChildren(ctx context.Context, s cli.Streams, program strin
 	if err != nil {
 		return err
 	}
-	if err := f.ready(s); err != nil {
+	if err := f.announceReady(s); err != nil {
 		return err
 	}
 	<-ctx.Done()

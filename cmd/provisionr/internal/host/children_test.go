@@ -135,7 +135,7 @@ func TestClaim(t *testing.T) {
 	if err := os.WriteFile(f.file("ready"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	release, err := f.claim()
+	release, err := f.lockData()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func TestClaim(t *testing.T) {
 	if err != nil || len(before) == 0 {
 		t.Fatalf("pid %q, %v", before, err)
 	}
-	if _, err := (&devFlags{data: f.data}).claim(); !errs.Is(err, errs.Conflict) {
+	if _, err := (&devFlags{data: f.data}).lockData(); !errs.Is(err, errs.Conflict) {
 		t.Errorf("second: %v", err)
 	}
 	if after, _ := os.ReadFile(f.file(pidFile)); !bytes.Equal(before, after) || !exists(f.file("ready")) {
@@ -159,7 +159,7 @@ func TestClaim(t *testing.T) {
 	if exists(f.file("ready")) {
 		t.Error("ready after the end")
 	}
-	again, err := f.claim()
+	again, err := f.lockData()
 	if err != nil {
 		t.Fatal(err)
 	}

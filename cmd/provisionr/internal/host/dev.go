@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 	"github.com/provisionr/provisionr/server"
 )
 
-// firstServer begins the cluster and boots its machines.
+// firstServer creates the cluster and boots its machines.
 const firstServer = "s1"
 
 // maxServers bounds the members that dev runs on one host.
@@ -83,13 +84,13 @@ func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
 	if err := os.MkdirAll(f.data, 0o700); err != nil {
 		return errs.New(errs.Internal, "cannot make the data directory: %w", err)
 	}
-	release, err := f.claim()
+	release, err := f.lockData()
 	if err != nil {
 		return err
 	}
 	defer release()
 	if more := f.member(f.servers + 1); more.joined() {
-		return errs.New(errs.Conflict, "cannot run %d servers: %s holds a cluster of more", f.servers, f.data).
+		return errs.New(errs.Conflict, "cannot run %d servers: %s holds a larger cluster", f.servers, f.data).
 			WithHint("pass the same --servers as before, or remove the cluster with `provisionr dev down`")
 	}
 	if f.agentDir == "" {
@@ -114,7 +115,7 @@ func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	config.Ready = func() {
-		if readyErr = f.ready(s); readyErr != nil {
+		if readyErr = f.announceReady(s); readyErr != nil {
 			stop()
 		}
 	}
@@ -127,8 +128,8 @@ func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
 // pidFile is locked by the process that runs the cluster, and holds its id.
 const pidFile = "dev.pid"
 
-// claim makes this process the one that runs the cluster, and takes back what says that it serves, also what a crash left.
-func (f *devFlags) claim() (release func(), err error) {
+// lockData locks the data directory for this process, and removes a ready file that a crash left behind.
+func (f *devFlags) lockData() (release func(), err error) {
 	file, err := os.OpenFile(f.file(pidFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot write to the data directory: %w", err)
@@ -153,7 +154,7 @@ func (f *devFlags) claim() (release func(), err error) {
 		return nil, errs.New(errs.Internal, "cannot write to the data directory: %w", err)
 	}
 	return func() {
-		// The data directory may be gone by now, and the mark with it.
+		// `dev down` may have removed the directory already.
 		_ = unready()
 		file.Close()
 	}, nil
@@ -197,12 +198,9 @@ func (f *devFlags) file(name string) string { return filepath.Join(f.data, name)
 
 func (f *devFlags) api() string { return "127.0.0.1:" + strconv.Itoa(int(f.port)) }
 
-// ready tells people and scripts how to go on.
-func (f *devFlags) ready(s cli.Streams) error {
-	dns := f.gateway()
-	if dns == "" {
-		dns = "127.0.0.1"
-	}
+// announceReady writes the settings and ready files for scripts, and prints the cluster's addresses.
+func (f *devFlags) announceReady(s cli.Streams) error {
+	dns := cmp.Or(f.gateway(), "127.0.0.1")
 	settings := fmt.Sprintf("CLUSTER=%s\nDOMAIN=%s\nDNS_ADDRESS=%s\nDNS_PORT=%d\nCONSOLE=https://%s/\n", f.name, f.domain, dns, f.dnsPort, f.api())
 	for _, file := range []struct{ name, text string }{{"dev.env", settings}, {"ready", version.Version + "\n"}} {
 		if err := os.WriteFile(f.file(file.name), []byte(file.text), 0o600); err != nil {

@@ -46,10 +46,10 @@ func newDown(s cli.Streams) *cobra.Command {
 	return cmd
 }
 
-// ownFiles are what `provisionr dev` makes in its data directory. The one that says whose it is goes last.
+// ownFiles are the entries that `provisionr dev` creates in its data directory. pidFile identifies the directory, so it is removed last.
 var ownFiles = []string{"s[1-9]", "admin", "dev.env", "ready", pidFile}
 
-// checkData refuses to remove what is not of `provisionr dev`, and what is mounted from elsewhere.
+// checkData rejects a directory that `provisionr dev` did not create.
 func checkData(data string) error {
 	entries, err := os.ReadDir(data)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
@@ -59,17 +59,17 @@ func checkData(data string) error {
 		return errs.New(errs.Internal, "cannot read the data directory: %w", err)
 	}
 	if _, err := os.Lstat(filepath.Join(data, pidFile)); err != nil {
-		return errs.New(errs.Conflict, "cannot remove %s: it is no data directory of `provisionr dev`, for it has no %s", data, pidFile).
+		return errs.New(errs.Conflict, "cannot remove %s: it has no %s, so `provisionr dev` did not create it", data, pidFile).
 			WithHint("pass the --data that `provisionr dev` was started with")
 	}
 	return nil
 }
 
-// removeData removes what is ours in the data directory, and then the directory unless somebody else has something in it.
+// removeData removes the cluster's files, and then the directory if it is empty. It refuses if anything is mounted inside.
 func removeData(data string, s cli.Streams) error {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
-		return errs.New(errs.Internal, "cannot see what is mounted: %w", err)
+		return errs.New(errs.Internal, "cannot list the mounts: %w", err)
 	}
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[1], strings.ReplaceAll(data, " ", `\040`)+"/") {
@@ -88,12 +88,12 @@ func removeData(data string, s cli.Streams) error {
 		}
 	}
 	if err := os.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		fmt.Fprintf(s.Err, "%s stays, for it holds something that is not of the cluster\n", data)
+		fmt.Fprintf(s.Err, "kept %s because it contains other files\n", data)
 	}
 	return nil
 }
 
-// down removes a cluster. It may be repeated, and needs nothing to be running or whole.
+// down removes a cluster, whether it is running, stopped or partly removed.
 func down(ctx context.Context, data string, s cli.Streams) error {
 	if err := checkData(data); err != nil {
 		return err
@@ -104,7 +104,7 @@ func down(ctx context.Context, data string, s cli.Streams) error {
 	}
 	// Stop the parent first, or it would restart its servers.
 	for _, file := range append([]string{filepath.Join(data, pidFile)}, pidFiles...) {
-		if err := stop(ctx, file, data); err != nil {
+		if err := stopProcess(ctx, file, data); err != nil {
 			return err
 		}
 	}
@@ -114,7 +114,7 @@ func down(ctx context.Context, data string, s cli.Streams) error {
 	if err := removeContexts(data); err != nil {
 		return err
 	}
-	// The disks that virtual machines were to leave are below the data directory as well.
+	// The kept disks of virtual machines are in the data directory too.
 	kept, err := filepath.Glob(filepath.Join(server.QemuDir(filepath.Join(data, "s*")), "*", "disks", "*"))
 	if err != nil {
 		return errs.New(errs.Internal, "cannot look for kept disks: %w", err)
@@ -129,18 +129,18 @@ func down(ctx context.Context, data string, s cli.Streams) error {
 	return nil
 }
 
-// stop ends the process that a file names, if it is one of ours.
-func stop(ctx context.Context, file, data string) error {
+// stopProcess stops the process in a pid file, if it belongs to this cluster.
+func stopProcess(ctx context.Context, file, data string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil || !ours(pid, data) {
+	if err != nil || !runsCluster(pid, data) {
 		return nil
 	}
 	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) || !ours(pid, data) {
+	if errors.Is(err, unix.ESRCH) || !runsCluster(pid, data) {
 		return nil
 	}
 	if err != nil {
@@ -158,11 +158,11 @@ func stop(ctx context.Context, file, data string) error {
 			return ctx.Err()
 		}
 	}
-	return errs.New(errs.Timeout, "process %d does not end", pid)
+	return errs.New(errs.Timeout, "process %d did not exit", pid)
 }
 
-// ours reports whether the process is a server on the data directory, and not one that got its id later.
-func ours(pid int, data string) bool {
+// runsCluster reports whether a process serves the data directory, and has not merely reused the process ID.
+func runsCluster(pid int, data string) bool {
 	link, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 	if err != nil || !strings.HasPrefix(filepath.Base(link), "provisionr") {
 		return false
@@ -197,7 +197,7 @@ func cleanHost(ctx context.Context, data string, s cli.Streams) error {
 	return nil
 }
 
-// removeContexts takes the contexts out of the command line's file that use credentials below the data directory.
+// removeContexts deletes the contexts whose credentials are in the data directory.
 func removeContexts(data string) error {
 	path, err := contexts.DefaultPath()
 	if err != nil {
@@ -212,7 +212,7 @@ func removeContexts(data string) error {
 			if err := contexts.Remove(path, c.Name); err != nil {
 				return err
 			}
-			// The host keys of its machines, as `provisionr ssh` remembers them.
+			// `provisionr ssh` stores the machines' host keys here.
 			known := filepath.Join(filepath.Dir(path), "known_hosts.d", filepath.Base(c.Name))
 			if err := os.Remove(known); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return errs.New(errs.Internal, "cannot forget host keys: %w", err)

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server"
 )
 
-// repair is what the commands share that work on the data directory of a server.
+// repair holds the flags of the commands that work on a server's data directory.
 type repair struct {
 	streams cli.Streams
 	data    string
@@ -29,23 +29,14 @@ func (r *repair) flags(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// say prints what is found and what may be lost.
-func (r *repair) say(format string, args ...any) { fmt.Fprintf(r.streams.Out, format+"\n", args...) }
+func (r *repair) printf(format string, args ...any) { fmt.Fprintf(r.streams.Out, format+"\n", args...) }
 
-func (r *repair) confirm(cmd *cobra.Command, question string) error {
-	if r.yes {
-		return nil
-	}
-	return cli.Confirm(cmd.Context(), r.streams, question)
-}
-
-// log has only what goes wrong.
 func (r *repair) log() *slog.Logger {
 	return slog.New(slog.NewTextHandler(r.streams.Err, &slog.HandlerOptions{Level: slog.LevelError}))
 }
 
-// on runs something with the server of the data directory, which must not run.
-func (r *repair) on(do func(o *server.Offline) error) error {
+// withOffline opens the data directory of a stopped server, prints its last change and calls do.
+func (r *repair) withOffline(do func(o *server.Offline) error) error {
 	o, err := server.OpenOffline(r.data, r.log())
 	if err != nil {
 		return err
@@ -55,9 +46,9 @@ func (r *repair) on(do func(o *server.Offline) error) error {
 	if !written.IsZero() {
 		at = written.Local().Format("2006-01-02 15:04:05")
 	}
-	r.say("server %s of cluster %s: its last change is number %d, made %s", o.Name, o.Cluster, index, at)
+	r.printf("server %s of cluster %s: its last change is number %d, made %s", o.Name, o.Cluster, index, at)
 	if server.Removed(r.data) {
-		r.say("it was removed from the cluster since: the others went on without it")
+		r.printf("this server has since been removed from the cluster")
 	}
 	return errors.Join(do(o), o.Close())
 }
@@ -77,10 +68,10 @@ Changes that had not reached this server are lost. The other servers are removed
 and stop if they ever return. Machines and agents are not affected.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.on(func(o *server.Offline) error {
+			return r.withOffline(func(o *server.Offline) error {
 				others := o.Others()
 				if len(others) == 0 {
-					r.say("it is the only server of its cluster: there is nothing to recover; start it")
+					r.printf("it is the only server of its cluster: there is nothing to recover; start it")
 					return nil
 				}
 				running, err := o.Running(cmd.Context())
@@ -88,17 +79,17 @@ and stop if they ever return. Machines and agents are not affected.`,
 					return err
 				}
 				if len(running) > 0 {
-					return errs.New(errs.Conflict, "cannot go on without %s: it runs", strings.Join(running, ", ")).
+					return errs.New(errs.Conflict, "cannot recover while other servers are running: %s", strings.Join(running, ", ")).
 						WithHint("if a majority can run, just start this server and nothing is lost; otherwise stop all servers first")
 				}
-				r.say("%s will be removed from the cluster, and changes that had not reached this server will be lost", strings.Join(others, ", "))
-				if err := r.confirm(cmd, "are they gone for good, and is this the server with the highest number?"); err != nil {
+				r.printf("%s will be removed from the cluster, and changes that had not reached this server will be lost", strings.Join(others, ", "))
+				if err := cli.Confirm(cmd.Context(), s, r.yes, "are they permanently lost, and is this the server with the highest number?"); err != nil {
 					return err
 				}
 				if err := o.GoAlone(); err != nil {
 					return err
 				}
-				r.say("%s is the cluster now: start it, then have new servers join: provisionr cluster join-token", o.Name)
+				r.printf("%s is now the only server: start it, then add new ones with `provisionr cluster join-token`", o.Name)
 				return nil
 			})
 		},
@@ -130,17 +121,17 @@ start. The old servers must stay off, or two clusters would manage the same mach
 			}
 			defer file.Close()
 			if info, err := file.Stat(); err == nil {
-				r.say("changes after the snapshot (saved %s) will be lost; machines created since then are deleted an hour after the start",
+				r.printf("changes after the snapshot (saved %s) will be lost; machines created since then are deleted an hour after the start",
 					info.ModTime().Local().Format("2006-01-02 15:04:05"))
 			}
-			if err := r.confirm(cmd, "are all servers of the cluster off for good?"); err != nil {
+			if err := cli.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {
 				return err
 			}
 			name, err := server.Restore(r.data, identity, file, r.log())
 			if err != nil {
 				return err
 			}
-			r.say("%s holds the cluster now: start it with `provisionr server --data %s --name %s --advertise HOST`", r.data, r.data, name)
+			r.printf("restored the cluster into %s: start it with `provisionr server --data %s --name %s --advertise HOST`", r.data, r.data, name)
 			return nil
 		},
 	})
@@ -170,18 +161,18 @@ If only one server moves, just start it with its new --advertise.`,
 				}
 				hosts[name] = host
 			}
-			return r.on(func(o *server.Offline) error {
+			return r.withOffline(func(o *server.Offline) error {
 				missing := slices.DeleteFunc(o.Others(), func(name string) bool { return hosts[name] != "" })
 				if len(missing) > 0 {
-					r.say("%s: address unchanged", strings.Join(missing, ", "))
+					r.printf("%s: address unchanged", strings.Join(missing, ", "))
 				}
-				if err := r.confirm(cmd, "record these addresses? No data is lost."); err != nil {
+				if err := cli.Confirm(cmd.Context(), s, r.yes, "record these addresses? No data is lost."); err != nil {
 					return err
 				}
 				if err := o.Moved(hosts); err != nil {
 					return err
 				}
-				r.say("done: start %s with its new --advertise", o.Name)
+				r.printf("done: start %s with its new --advertise", o.Name)
 				return nil
 			})
 		},
@@ -213,12 +204,12 @@ current context. The lost credentials stay valid unless you revoke them with
 			if err != nil {
 				return err
 			}
-			if err := r.confirm(cmd, fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, by.Cluster)); err != nil {
+			if err := cli.Confirm(cmd.Context(), s, r.yes, fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, by.Cluster)); err != nil {
 				return err
 			}
 			return cli.Reinstate(cmd.Context(), s, by, user, out)
 		},
 	})
-	cmd.Flags().StringVar(&out, "out", "", "folder for the files (default: admin in the data directory)")
+	cmd.Flags().StringVar(&out, "out", "", "directory for the files (default: admin in the data directory)")
 	return cmd
 }

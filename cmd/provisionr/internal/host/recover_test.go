@@ -164,7 +164,7 @@ func TestMajorityIsGone(t *testing.T) {
 	keeps := func(of, running string) {
 		t.Helper()
 		out, err := s.command("server", "recover", "--yes", "--data", s.data(of)).CombinedOutput()
-		if err == nil || !bytes.Contains(out, []byte("without "+running+": it runs")) {
+		if err == nil || !bytes.Contains(out, []byte("other servers are running: "+running)) {
 			t.Errorf("%s gives up %s, which runs: %v\n%s", of, running, err, out)
 		}
 	}

@@ -127,7 +127,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.Uint16Var(&f.ports.Agent, "agent-port", ports.Agents, "port for agents")
 	flags.Uint16Var(&f.ports.Member, "member-port", ports.Members, "port for the other members")
 	flags.Uint16Var(&f.ports.DNS, "dns-port", 53, "port of the DNS server")
-	flags.IntVar(&f.dnsRate, "dns-rate-limit", 1000, "DNS answers of one kind in a second to each /24 (IPv6 /56) outside the machines' networks")
+	flags.IntVar(&f.dnsRate, "dns-rate-limit", 1000, "DNS answers of one kind per second to each /24 (IPv6 /56) outside the machines' networks")
 	flags.BoolVar(&f.nonVoting, "non-voting", false, "replicate the state and serve clients, but never vote or lead")
 	flags.BoolVar(&f.holdFeatureLevel, "hold-feature-level", false, "keep new features off after an upgrade, so that it can be rolled back")
 	flags.DurationVar(&f.removeDeadAfter, "remove-dead-after", 0, "remove members that are unreachable for this long; give it to all members (default: never)")
@@ -142,19 +142,18 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// readyFile is there while the member serves.
+// readyFile exists while the member serves.
 func (f *serverFlags) readyFile() string { return filepath.Join(f.data, "ready") }
 
 func (f *serverFlags) markReady(s cli.Streams) {
 	if err := os.WriteFile(f.readyFile(), []byte(version.Version+"\n"), 0o600); err != nil {
-		fmt.Fprintf(s.Err, "cannot say that the member serves: %v\n", err)
+		fmt.Fprintf(s.Err, "cannot write the ready file: %v\n", err)
 	}
 }
 
 // joined reports whether the member belongs to a cluster.
 func (f *serverFlags) joined() bool {
-	_, err := os.Stat(filepath.Join(f.data, "identity", "member.json"))
-	return err == nil
+	return exists(filepath.Join(f.data, "identity", "member.json"))
 }
 
 // config turns flags into the configuration of a member.
@@ -192,8 +191,8 @@ func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
 	if f.local {
 		cidr, err := netip.ParsePrefix(f.cidr)
 		if err != nil || cidr != cidr.Masked() {
-			return c, errs.New(errs.Invalid, "the network of the provider local, %q, is not a network address with a prefix length", f.cidr).
-				WithHint("give for example 10.213.0.0/24")
+			return c, errs.New(errs.Invalid, "the local provider's network %q is not a network address with a prefix length", f.cidr).
+				WithHint("for example 10.213.0.0/24")
 		}
 		c.Local = &server.Local{CIDR: cidr}
 	}

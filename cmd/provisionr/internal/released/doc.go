@@ -2,11 +2,10 @@
 //
 // Each release has a folder in testdata:
 //
-//	surface.txt      messages, calls, REST routes, exported Go names, commands, flags, defaults of manifests: a thing a line, its
-//	                 parts below it
-//	manifests.txtar  manifests that it took
-//	cluster.txtar    the disks of a server and of a machine's agent after what testdata/history has, and what the command line
-//	                 printed then
+//	surface.txt      messages, calls, REST routes, exported Go names, commands, flags, defaults of manifests: one per line, with
+//	                 their parts below
+//	manifests.txtar  manifests that it accepted
+//	cluster.txtar    the data of a server and an agent after replaying testdata/history, and the CLI's output for it
 //
 // Record a release once, from its own source tree, and never edit the result:
 //

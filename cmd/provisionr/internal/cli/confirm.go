@@ -9,12 +9,11 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Confirm puts a question to the person at the terminal; the error says that the answer was not yes. Without a terminal, --yes is
-// needed.
-func Confirm(ctx context.Context, s Streams, question string) error { return ask(ctx, s, question) }
-
-// ask puts a question to the person at the terminal. Without one, --yes is needed.
-func ask(ctx context.Context, s Streams, question string) error {
+// Confirm asks a question at the terminal, unless yes (the --yes flag) is set. It returns an error unless the user agrees.
+func Confirm(ctx context.Context, s Streams, yes bool, question string) error {
+	if yes {
+		return nil
+	}
 	if !isTerminal(s.In) {
 		return errs.New(errs.Invalid, "cannot ask for confirmation: the input is not a terminal").WithHint("pass --yes")
 	}
