@@ -46,6 +46,9 @@ type view struct {
 }
 
 func (v view) print(s Streams, f output) error {
+	if len(v.items) == 0 && (f.format == "yaml" || f.format == "manifest") {
+		return nil // The encoder rejects a stream without documents.
+	}
 	switch f.format {
 	case "json":
 		return v.json(s.Out)
