@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -148,7 +149,7 @@ func newWorkflowTriggers(o *options) *cobra.Command {
 }
 
 func newWorkflowInstall(o *options) *cobra.Command {
-	var show bool
+	var show, yes bool
 	cmd := &cobra.Command{
 		Use: "install NAME...", Short: "Install built-in workflows", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -160,9 +161,7 @@ func newWorkflowInstall(o *options) *cobra.Command {
 				}
 				sources = append(sources, spec.Source{Name: name + ".yaml", Data: text})
 				if show {
-					if _, err := o.streams.Out.Write(text); err != nil {
-						return err
-					}
+					fmt.Fprintf(o.streams.Out, "---\n%s", text)
 				}
 			}
 			if show {
@@ -173,6 +172,16 @@ func newWorkflowInstall(o *options) *cobra.Command {
 				return err
 			}
 			return o.run(func(ctx context.Context, c *client, _ []string) error {
+				plan, err := requestPlan(ctx, c, objects)
+				if err != nil {
+					return err
+				}
+				if updates := slices.DeleteFunc(plan.Changes, func(c *provisionrv1.Change) bool { return c.Action != "update" }); len(updates) > 0 {
+					writeChanges(o.streams.Out, updates)
+					if err := Confirm(ctx, o.streams, yes, "replace "+counted(len(updates), "installed workflow")+"?"); err != nil {
+						return err
+					}
+				}
 				if _, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()}); err != nil {
 					return err
 				}
@@ -184,6 +193,7 @@ func newWorkflowInstall(o *options) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&show, "show", false, "print the manifest instead, to change it and apply it yourself")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "replace a different workflow of the same name without asking")
 	return cmd
 }
 
