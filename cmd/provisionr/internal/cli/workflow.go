@@ -340,9 +340,7 @@ func newWorkflowFiles(o *options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if dir == "" {
-				dir = args[0]
-			}
+			dir, saved := cmp.Or(dir, args[0]), map[string]int{}
 			for {
 				f, err := stream.Recv()
 				if errors.Is(err, io.EOF) {
@@ -356,6 +354,9 @@ func newWorkflowFiles(o *options) *cobra.Command {
 					continue
 				}
 				path := filepath.Join(dir, filepath.Clean("/"+f.GetMachine()), filepath.Clean("/"+f.GetFile().GetPath()))
+				if saved[path]++; saved[path] > 1 {
+					path += fmt.Sprintf(".~%d~", saved[path]) // Several steps may collect the same file.
+				}
 				if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 					return errs.New(errs.Invalid, "cannot save a file: %w", err)
 				}

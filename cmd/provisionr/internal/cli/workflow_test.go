@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -109,5 +110,28 @@ func TestShowARun(t *testing.T) {
 	out, err := workflow(t.Context(), "show", "patch-1")
 	if want := "run patch-1 is running\n  update    running\n    web-1   waiting\n  tell      pending\n"; err != nil || out != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
+	}
+}
+
+func (r *runs) GetWorkflowFiles(_ *provisionrv1.GetWorkflowFilesRequest, stream provisionrv1.WorkflowService_GetWorkflowFilesServer) error {
+	for _, step := range []string{"before", "after"} {
+		file := &provisionrv1.CollectedFile{Path: "/etc/app.conf", Data: []byte(step)}
+		if err := stream.Send(&provisionrv1.WorkflowFile{Step: step, Machine: "web-1", File: file}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestFileCollectedTwiceIsSavedTwice(t *testing.T) {
+	serveRun(t)
+	dir := t.TempDir()
+	if _, err := workflow(t.Context(), "files", "patch-1", "--into", dir); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"app.conf": "before", "app.conf.~2~": "after"} {
+		if got, err := os.ReadFile(filepath.Join(dir, "web-1/etc", name)); string(got) != want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		}
 	}
 }
