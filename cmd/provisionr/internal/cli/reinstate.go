@@ -27,11 +27,7 @@ func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir st
 	if err != nil {
 		return err
 	}
-	_, err = c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
-		ApiVersion: "provisionr/v1", Kind: "User", Metadata: &provisionrv1.Metadata{Name: user},
-		Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_ADMIN},
-	}}}}})
-	if err != nil {
+	if err := ensureAdmin(ctx, c, user); err != nil {
 		return err
 	}
 	name := cluster.GetCluster().GetName()
@@ -40,4 +36,23 @@ func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir st
 	}
 	fmt.Fprintf(s.Out, "%s is an administrator; %s is the current context, and %s holds its files\n", user, name, filepath.Clean(dir))
 	return nil
+}
+
+// ensureAdmin leaves an active administrator unchanged. Any other user gets a new spec, so that the people in its spec.oidc are not
+// promoted with it.
+func ensureAdmin(ctx context.Context, c *client, user string) error {
+	list, err := c.Access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
+	if err != nil {
+		return err
+	}
+	for _, u := range list.GetUsers() {
+		if u.GetMetadata().GetName() == user && u.GetSpec().GetRole() == provisionrv1.Role_ROLE_ADMIN && !u.GetSpec().GetDisabled() {
+			return nil
+		}
+	}
+	_, err = c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
+		ApiVersion: "provisionr/v1", Kind: "User", Metadata: &provisionrv1.Metadata{Name: user},
+		Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_ADMIN},
+	}}}}})
+	return err
 }

@@ -188,9 +188,9 @@ func newAdmin(s cli.Streams) *cobra.Command {
 		Long: `Issue new admin credentials after losing all of them. The server must be running. This command
 authenticates as that server, so anyone who can read its data directory can use it.
 
-USER (default "admin") is created or promoted to admin if necessary, and the credentials become the
-current context. The lost credentials stay valid unless you revoke them with
-"provisionr user revoke-cert" or delete the user first.`,
+USER (default "admin") is created or promoted to admin if necessary; a promotion removes its grants
+and single sign-on entries. The credentials become the current context. The lost ones stay valid
+unless you revoke them with "provisionr user revoke-cert" or delete the user first.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			user := "admin"

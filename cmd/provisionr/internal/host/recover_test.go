@@ -256,4 +256,8 @@ func TestLostCredentials(t *testing.T) {
 	if who := s.run("", "cluster", "info"); !strings.Contains(who, "user ann, admin") {
 		t.Errorf("who are you?\n%s", who)
 	}
+	withSignOn := strings.Replace(someone, "role: viewer", "role: admin, oidc: {groups: [ops]}", 1)
+	s.run(withSignOn, "apply", "--yes", "-f", "-")
+	s.run("", "server", "admin", "ann", "--data", s.data("s1"), "--yes")
+	s.run(withSignOn, "plan", "-f", "-") // Fails if the user has changed.
 }
