@@ -49,6 +49,15 @@ func newDown(s cli.Streams) *cobra.Command {
 // ownFiles are the entries that `provisionr dev` creates in its data directory. pidFile identifies the directory, so it is removed last.
 var ownFiles = []string{"s[1-9]", "admin", "dev.env", "ready", pidFile}
 
+// globIn returns the paths below dir that match a pattern. Special characters in dir itself must not match other directories.
+func globIn(dir string, pattern ...string) []string {
+	names, _ := fs.Glob(os.DirFS(dir), filepath.Join(pattern...)) // The patterns are valid.
+	for i, name := range names {
+		names[i] = filepath.Join(dir, name)
+	}
+	return names
+}
+
 // checkData rejects a directory that `provisionr dev` did not create.
 func checkData(data string) error {
 	entries, err := os.ReadDir(data)
@@ -77,10 +86,7 @@ func removeData(data string, s cli.Streams) error {
 		}
 	}
 	for _, pattern := range ownFiles {
-		names, err := filepath.Glob(filepath.Join(data, pattern))
-		if err != nil {
-			return errs.New(errs.Internal, "cannot read the data directory: %w", err)
-		}
+		names := globIn(data, pattern)
 		for _, name := range names {
 			if err := os.RemoveAll(name); err != nil {
 				return errs.New(errs.Internal, "cannot remove the data directory: %w", err)
@@ -98,10 +104,7 @@ func down(ctx context.Context, data string, s cli.Streams) error {
 	if err := checkData(data); err != nil {
 		return err
 	}
-	pidFiles, err := filepath.Glob(filepath.Join(data, "s*", server.LockFile))
-	if err != nil {
-		return errs.New(errs.Internal, "cannot look for servers: %w", err)
-	}
+	pidFiles := globIn(data, "s*", server.LockFile)
 	// Stop the parent first, or it would restart its servers.
 	for _, file := range append([]string{filepath.Join(data, pidFile)}, pidFiles...) {
 		if err := stopProcess(ctx, file, data); err != nil {
@@ -115,10 +118,7 @@ func down(ctx context.Context, data string, s cli.Streams) error {
 		return err
 	}
 	// The kept disks of virtual machines are in the data directory too.
-	kept, err := filepath.Glob(filepath.Join(server.QemuDir(filepath.Join(data, "s*")), "*", "disks", "*"))
-	if err != nil {
-		return errs.New(errs.Internal, "cannot look for kept disks: %w", err)
-	}
+	kept := globIn(data, server.QemuDir("s*"), "*", "disks", "*")
 	if err := removeData(data, s); err != nil {
 		return err
 	}
@@ -176,10 +176,7 @@ func runsCluster(pid int, data string) bool {
 
 // cleanHost removes what providers made on this host.
 func cleanHost(ctx context.Context, data string, s cli.Streams) error {
-	identities, err := filepath.Glob(filepath.Join(data, "s*", "identity", "member.json"))
-	if err != nil {
-		return errs.New(errs.Internal, "cannot look for servers: %w", err)
-	}
+	identities := globIn(data, "s*", "identity", "member.json")
 	for _, file := range identities {
 		var member struct{ Cluster string }
 		text, err := os.ReadFile(file)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/fstest"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -48,5 +49,19 @@ func TestDownRemovesOnlyACluster(t *testing.T) {
 	}
 	if err := run(filepath.Join(dir, "none")); err != nil {
 		t.Errorf("nothing is left: %v", err)
+	}
+}
+
+func TestDownTakesItsDirectoryLiterally(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PROVISIONR_CONFIG", filepath.Join(dir, "config.yaml"))
+	if err := os.CopyFS(dir, fstest.MapFS{"a[1]/" + pidFile: {}, "a[1]/s1/log": {}, "a1/s1/log": {}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := down(t.Context(), dir+"/a[1]", cli.Streams{Out: io.Discard, Err: io.Discard}); err != nil {
+		t.Fatal(err)
+	}
+	if own, other := exists(dir+"/a[1]"), exists(dir+"/a1/s1/log"); own || !other {
+		t.Errorf("the named cluster exists: %t, the other one: %t", own, other)
 	}
 }
