@@ -18,7 +18,7 @@ var (
 // TestDocsLinksResolve checks that the files, headings and source paths that the docs refer to exist.
 func TestDocsLinksResolve(t *testing.T) {
 	t.Chdir("../..")
-	for _, pattern := range []string{"README.md", "docs/*.md", "docs/adr/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/adr/*.md"} {
 		pages, err := filepath.Glob(pattern)
 		if err != nil || len(pages) == 0 {
 			t.Fatalf("nothing matches %s: %v", pattern, err)
