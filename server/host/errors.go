@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Unknown keeps the kind of a provider's error and makes every other one Unknown: the call may have acted. What this host
-// cannot do at all is Invalid. The format wraps the error with %w.
+// Unknown converts err to a provider error, using a format with one %w. Provider errors are returned unchanged, permanent errors
+// become Invalid, and all others Unknown.
 func Unknown(format string, err error) error {
 	var own *provider.Error
 	if errors.As(err, &own) {

@@ -12,11 +12,11 @@ import (
 // idPattern keeps ids harmless as names of files, cgroups and nft tables.
 var idPattern = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
-// ValidID reports whether an id or a name is one: lower-case letters, digits and hyphens, at most 63.
+// ValidID reports whether id consists of at most 63 lower-case letters, digits and inner hyphens.
 func ValidID(id string) bool { return idPattern.MatchString(id) }
 
-// Scope is the mark of a provider's things on the host. The provider's name is empty for the one that was there first,
-// and no id has an underscore.
+// Scope returns the name that marks a provider's resources on the host. provider is empty for the default provider. The result is
+// unambiguous because ids contain no underscore.
 func Scope(cluster, provider string) string {
 	if provider == "" {
 		return "provisionr-" + cluster
@@ -24,13 +24,14 @@ func Scope(cluster, provider string) string {
 	return "provisionr-" + cluster + "_" + provider
 }
 
-// Digest is 12 lower-case characters: 60 bits of the parts' hash. With three letters before them they name an interface.
+// Digest returns 60 bits of the parts' hash as 12 lower-case characters, which leaves room for a three-letter prefix in an
+// interface name.
 func Digest(parts ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 	return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:12]
 }
 
-// HardwareAddress is the machine's for ever, locally administered and unicast.
+// HardwareAddress derives a locally administered unicast MAC address from a machine id.
 func HardwareAddress(machine string) net.HardwareAddr {
 	sum := sha256.Sum256([]byte("mac:" + machine))
 	mac := net.HardwareAddr(sum[:6])
@@ -48,8 +49,8 @@ const (
 	ranges  = 0x7000
 )
 
-// IDBase is the first of the host's ids that are the machine's. Two machines may meet in one range; they still cannot
-// reach each other, for all else is separate. It costs them a common limit of keys and the like.
+// IDBase returns the first host user and group id of a machine. Two machines may get the same range. Their namespaces still isolate
+// them, but they share per-user limits such as the key quota.
 func IDBase(machine string) int {
 	sum := sha256.Sum256([]byte("ids:" + machine))
 	return firstID + int(binary.BigEndian.Uint32(sum[:])%ranges)*IDRange

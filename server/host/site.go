@@ -9,21 +9,21 @@ import (
 	"github.com/provisionr/provisionr/server/host/archive"
 )
 
-// Site is where a provider keeps its machines on this host, and where it gets their system from.
+// Site configures where a provider stores its machines on this host and where it gets their packages.
 type Site struct {
-	// ClusterID names everything that is made on the host. Required: lower-case letters, digits and hyphens.
+	// ClusterID marks the cluster's resources on the host. Required: lower-case letters, digits and hyphens.
 	ClusterID string
-	// Name of the Provider object: what two of them make on one host is kept apart. Empty for the one that was there first.
+	// Name of the Provider object, which separates the resources of providers on one host. Empty for the default provider.
 	Name string
-	// DataDir holds the machines; no other provider may have it. Required; it is created.
+	// DataDir holds the machines; no other provider may use it. Required; it is created.
 	DataDir string
-	// Archive is how packages and systems are got.
+	// Archive configures the source and cache of packages and root file systems.
 	Archive archive.Config
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
 }
 
-// Complete checks a site and fills in what it leaves out.
+// Complete validates the site and fills in defaults.
 func (s *Site) Complete() error {
 	if !ValidID(s.ClusterID) || s.Name != "" && !ValidID(s.Name) {
 		return errs.New(errs.Invalid, "cannot use this host: invalid cluster id %q or provider name %q", s.ClusterID, s.Name)
@@ -45,5 +45,5 @@ func (s *Site) Complete() error {
 	return nil
 }
 
-// Scope is the mark of the provider's things on the host.
+// Scope returns the name that marks the provider's resources on the host.
 func (s *Site) Scope() string { return Scope(s.ClusterID, s.Name) }

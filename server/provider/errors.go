@@ -17,21 +17,21 @@ type Kind string
 
 // The kinds. Every error that is not an *Error counts as Unknown.
 const (
-	// NotFound: what the call names does not exist. Terminate never returns it.
+	// NotFound: the named resource does not exist. Terminate never returns it.
 	NotFound Kind = "not_found"
 	// NoCapacity: the provider has no room for such a machine now. Try again later or elsewhere.
 	NoCapacity Kind = "no_capacity"
-	// QuotaExceeded: the account's limit is reached. Try again later; a person may have to act.
+	// QuotaExceeded: the account's limit is reached. Try again later; an operator may have to raise it.
 	QuotaExceeded Kind = "quota_exceeded"
 	// RateLimited: too many calls. Try again after Error.After.
 	RateLimited Kind = "rate_limited"
-	// Unauthorized: the credentials are refused. A person has to act.
+	// Unauthorized: the credentials are missing or rejected. An operator has to fix them.
 	Unauthorized Kind = "unauthorized"
-	// Held: a disk of the slot is attached to another instance that still exists. The call may have acted; try it again.
+	// Held: a disk or address of the slot is attached to another existing instance. The call may have taken effect; retry it.
 	Held Kind = "held"
 	// Invalid: the request can never succeed as it is.
 	Invalid Kind = "invalid"
-	// Unknown: nothing is known about the outcome: the call may have acted.
+	// Unknown: the call may or may not have taken effect.
 	Unknown Kind = "unknown"
 )
 

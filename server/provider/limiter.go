@@ -15,8 +15,8 @@ type Bucket struct {
 	Rate float64
 }
 
-// Limiter holds the token buckets of one account. Every call of the account's API waits for it, so all of them together
-// stay below what the provider allows. All methods may be called concurrently.
+// Limiter holds the token buckets of one account. Every API call waits for it, so that the total stays below the provider's rate
+// limits. It is safe for concurrent use.
 type Limiter struct {
 	all     *rate.Limiter
 	classes map[string]*rate.Limiter
@@ -26,8 +26,8 @@ type Limiter struct {
 	until time.Time
 }
 
-// NewLimiter makes full buckets: one for each class of calls that the provider limits apart, and one for all calls
-// together. A rate of 0 or less for all calls means that only the classes limit.
+// NewLimiter returns a limiter with full buckets: one for each class of calls and one shared by all calls. The shared bucket is
+// disabled if its rate is 0 or less.
 func NewLimiter(all Bucket, classes map[string]Bucket) *Limiter {
 	l := &Limiter{classes: make(map[string]*rate.Limiter, len(classes))}
 	if all.Rate > 0 {
@@ -41,8 +41,7 @@ func NewLimiter(all Bucket, classes map[string]Bucket) *Limiter {
 
 func limiterOf(b Bucket) *rate.Limiter { return rate.NewLimiter(rate.Limit(b.Rate), max(1, b.Size)) }
 
-// Wait waits until a call of the class may be made. A class without a bucket has that of all calls alone. The error is that
-// of the context.
+// Wait blocks until a call of the class is allowed or ctx ends. A class without a bucket uses only the shared one.
 func (l *Limiter) Wait(ctx context.Context, class string) error {
 	for _, bucket := range []*rate.Limiter{l.classes[class], l.all} {
 		if bucket == nil {
@@ -59,7 +58,7 @@ func (l *Limiter) Wait(ctx context.Context, class string) error {
 	return nil
 }
 
-// rest waits while the provider has asked for no calls at all.
+// rest blocks until the pause set by Throttled is over.
 func (l *Limiter) rest(ctx context.Context) error {
 	for {
 		l.mu.Lock()
@@ -78,7 +77,7 @@ func (l *Limiter) rest(ctx context.Context) error {
 	}
 }
 
-// Throttled holds back all calls for a while after the provider has refused one as too many.
+// Throttled pauses all calls after the provider has returned a rate-limit error.
 func (l *Limiter) Throttled(after time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

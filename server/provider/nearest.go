@@ -6,9 +6,8 @@ import (
 	"strings"
 )
 
-// Nearest returns the candidates that a person most likely meant by name, at most n of them, best first: the same name in
-// other case, then names that begin alike or contain one another, then those that differ by few characters. What looks
-// nothing like it is left out, so the result may be empty. Candidates that score alike stay in the order of their names.
+// Nearest returns up to n candidates that resemble name, best first: those that differ only in case, then prefixes and substrings,
+// then those within a few edits. Ties are sorted by name. The result may be empty.
 func Nearest(name string, candidates []string, n int) []string {
 	if n <= 0 {
 		return nil
@@ -33,11 +32,10 @@ func Nearest(name string, candidates []string, n int) []string {
 	return names
 }
 
-// maxNamed bounds the lengths that are compared character by character: names of types, zones and images are shorter.
+// maxNamed bounds the cost of a comparison. Real names of types, zones and images are shorter.
 const maxNamed = 256
 
-// distance is the number of edits from one name to the other, less what they share at their beginning where that is much
-// of the shorter one. It is not ok for names that have nothing to do with each other.
+// distance returns the edit distance minus a bonus for a common prefix. It returns false for unrelated names.
 func distance(name, candidate string) (int, bool) {
 	if name == "" || candidate == "" || len(name) > maxNamed || len(candidate) > maxNamed {
 		return 0, false

@@ -25,12 +25,12 @@ type Provider interface {
 	// Resolve turns requirements into concrete choices of type, image and zone, without changing anything. It returns Invalid,
 	// naming the nearest matches, if they can never be met, and QuotaExceeded if the quota is too small.
 	Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error)
-	// Launch creates the machine as the committed choice says, or returns the instance that an earlier call for the same
-	// machine id and attempt created. NoCapacity, QuotaExceeded and Invalid say that nothing was created.
+	// Launch creates the machine from the committed choice, or returns the instance that an earlier call for the same machine id and
+	// attempt created. NoCapacity, QuotaExceeded and Invalid guarantee that nothing was created.
 	Launch(ctx context.Context, request LaunchRequest) (Instance, error)
-	// Terminate deletes every instance of the machine and all that was made for it. An absent machine is success.
+	// Terminate deletes every instance of the machine and the resources created for it. Terminating an absent machine succeeds.
 	Terminate(ctx context.Context, machineID, providerID string) error
-	// Prune deletes every instance of the machine but the one with the provider's id keep, which must exist.
+	// Prune deletes every instance of the machine except the one whose provider id is keep, which must exist.
 	Prune(ctx context.Context, machineID, keep string) error
 	// EnsureNetwork sets the network up and returns its specification with the provider's values filled in.
 	EnsureNetwork(ctx context.Context, network *provisionrv1.Network) (*provisionrv1.NetworkSpec, error)
@@ -66,7 +66,7 @@ type DiskKeeper interface {
 	DeleteKeptDisk(ctx context.Context, id string) error
 }
 
-// KeptDisks returns the kept disks of a slot, or of all for "". A provider that keeps none has none.
+// KeptDisks returns the kept disks of a slot, or of all slots for "". It returns none if p is not a DiskKeeper.
 func KeptDisks(ctx context.Context, p Provider, slot string) ([]*provisionrv1.KeptDisk, error) {
 	if keeper, ok := p.(DiskKeeper); ok {
 		return keeper.KeptDisks(ctx, slot)
@@ -80,12 +80,12 @@ type FirewallGroups interface {
 	// EnsureFirewall gives the pool's group exactly these rules and labels. It creates the group, and those that rules name, if
 	// needed.
 	EnsureFirewall(ctx context.Context, firewall Firewall) error
-	// PlanFirewall says what EnsureFirewall would change, one line each, as "allow tcp 22 from 0.0.0.0/0".
+	// PlanFirewall describes the changes that EnsureFirewall would make, one per line, such as "allow tcp 22 from 0.0.0.0/0".
 	PlanFirewall(ctx context.Context, firewall Firewall) ([]string, error)
 	// Firewalls returns the pools of this cluster that have a group.
 	Firewalls(ctx context.Context) ([]string, error)
-	// DeleteFirewall deletes the pool's group and the rules that name it. An absent group is success; one that is still
-	// used by a machine is an Unknown error.
+	// DeleteFirewall deletes the pool's group and the rules that refer to it. Deleting an absent group succeeds. It returns Unknown if
+	// a machine still uses the group.
 	DeleteFirewall(ctx context.Context, pool string) error
 }
 
@@ -147,9 +147,9 @@ type Instance struct {
 	State      State
 	// Address is the primary address; the zero Addr while unknown.
 	Address netip.Addr
-	// Address6 is the IPv6 address where Address is an IPv4 one; mostly the zero Addr.
+	// Address6 is the IPv6 address of a dual-stack instance, otherwise the zero Addr.
 	Address6 netip.Addr
-	// Notice says that the provider will take the instance away; nil where it has not said so.
+	// Notice announces an interruption or maintenance, if there is one.
 	Notice *provisionrv1.Notice
 }
 
@@ -167,7 +167,7 @@ type Capabilities struct {
 	Adopted bool
 	// Grouped tells other members that a host-bound provider implements FirewallGroups.
 	Grouped bool
-	// ListPage is how many instances one call of the provider's API lists. Zero: listing costs nothing.
+	// ListPage is the page size of the provider's list API. Zero means that listing is free.
 	ListPage int
 }
 

@@ -27,7 +27,7 @@ func (r *Registry) Set(name string, p Provider) {
 	r.byName[name] = p
 }
 
-// Provider returns the provider of that name. There being none says nothing about its machines: the error is Unknown.
+// Provider returns the named provider. A missing provider is an Unknown error, because its machines may still exist.
 func (r *Registry) Provider(name string) (Provider, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -27,7 +27,7 @@ type Config struct {
 	Dir string
 	// MaxBytes bounds Dir. Required.
 	MaxBytes int64
-	// Upstream says whether a host (with its port where it has one) may be asked, and by http or https. Required.
+	// Upstream reports whether a host (with its port, if any) is allowed, and whether to use http or https. Required.
 	Upstream func(host string) (scheme string, ok bool)
 	// Client fetches. Default: one that honours HTTP_PROXY and HTTPS_PROXY of the environment.
 	Client *http.Client
@@ -62,7 +62,7 @@ func New(config Config) (*Cache, error) {
 		transport := http.DefaultTransport.(*http.Transport).Clone()
 		transport.ResponseHeaderTimeout = headerTimeout
 		transport.MaxConnsPerHost = 16
-		// Index files are stored as they are named: decompressed they would be others.
+		// Store files byte for byte, without transparent decompression.
 		transport.DisableCompression = true
 		config.Client = &http.Client{Transport: transport}
 	}
@@ -108,7 +108,7 @@ func immutable(u *url.URL) bool {
 	return strings.HasSuffix(u.Path, ".deb") || strings.Contains(u.Path, "/by-hash/")
 }
 
-// storedName is a file name for the URL: its hash, and the end of its path for a person who looks.
+// storedName is a file name for the URL: its hash, and the end of its path for readability.
 func storedName(u *url.URL) string {
 	sum := sha256.Sum256([]byte(u.Host + u.EscapedPath()))
 	base := strings.Map(func(r rune) rune {
@@ -134,12 +134,12 @@ func (c *Cache) serveStored(w http.ResponseWriter, r *http.Request, target *url.
 		}
 		f = newFetch()
 		c.fetches[name] = f
-		// It goes on when the first client leaves: others may have joined, and the next one finds it stored.
+		// The fetch outlives the first client, because others may have joined and later ones will use the stored file.
 		ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.Context()))
 		go func() {
 			defer cancel(nil)
 			err := c.fetch(ctx, cancel, f, target, name)
-			c.mu.Lock() // who found it has joined by now; who comes later finds the stored file
+			c.mu.Lock() // from here on, new clients find the stored file
 			delete(c.fetches, name)
 			c.mu.Unlock()
 			f.finish(err)
@@ -158,12 +158,12 @@ func (c *Cache) serveStored(w http.ResponseWriter, r *http.Request, target *url.
 func serveFile(w http.ResponseWriter, r *http.Request, f *os.File) {
 	defer func() { _ = f.Close() }() // only read
 	now := time.Now()
-	_ = os.Chtimes(f.Name(), now, now) // when it was last used; that it is late evicts it early, no more
+	_ = os.Chtimes(f.Name(), now, now) // records the last use; a failure only causes early eviction
 	w.Header().Set("Content-Type", "application/octet-stream")
 	http.ServeContent(w, r, "", time.Time{}, f)
 }
 
-// fetch gets the target into the store while f's readers follow.
+// fetch downloads the target into the store while f's readers stream it.
 func (c *Cache) fetch(ctx context.Context, cancel context.CancelCauseFunc, f *fetch, target *url.URL, name string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
@@ -173,7 +173,7 @@ func (c *Cache) fetch(ctx context.Context, cancel context.CancelCauseFunc, f *fe
 	if err != nil {
 		return err
 	}
-	defer func() { _ = response.Body.Close() }() // read to its end or of no use
+	defer func() { _ = response.Body.Close() }() // only read
 	if response.StatusCode != http.StatusOK {
 		return &statusError{response.StatusCode}
 	}
@@ -205,12 +205,12 @@ func (p progress) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// statusError is an answer of upstream that is not a file.
+// statusError is an upstream response other than 200.
 type statusError struct{ status int }
 
 func (e *statusError) Error() string { return fmt.Sprintf("upstream answered %d", e.status) }
 
-// passed are the headers that matter to apt; all others stay where they are.
+// The headers that apt needs. All others are dropped.
 var (
 	passedOn   = []string{"If-Modified-Since", "If-None-Match", "Range", "If-Range", "Accept", "Cache-Control", "User-Agent"}
 	passedBack = []string{"Content-Type", "Content-Length", "Content-Range", "Last-Modified", "Etag", "Accept-Ranges", "Cache-Control", "Date", "Location"}
@@ -224,7 +224,7 @@ func (c *Cache) pass(w http.ResponseWriter, r *http.Request, target *url.URL) {
 		return
 	}
 	copyHeaders(request.Header, r.Header, passedOn)
-	// The client follows redirections itself: they come back here and are checked.
+	// Return redirects to the client, so that its next request is checked too.
 	client := *c.config.Client
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	response, err := client.Do(request)
@@ -232,7 +232,7 @@ func (c *Cache) pass(w http.ResponseWriter, r *http.Request, target *url.URL) {
 		http.Error(w, "upstream cannot be reached: "+reason(err), http.StatusBadGateway)
 		return
 	}
-	defer func() { _ = response.Body.Close() }() // read to its end or of no use
+	defer func() { _ = response.Body.Close() }() // only read
 	copyHeaders(w.Header(), response.Header, passedBack)
 	w.WriteHeader(response.StatusCode)
 	if _, err := io.Copy(w, response.Body); err != nil {
@@ -256,7 +256,7 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// evict removes the least recently used files until the store is within its bound, and parts of fetches that died.
+// evict removes the least recently used files until the store is within its bound, and abandoned partial downloads.
 func (c *Cache) evict() error {
 	entries, err := os.ReadDir(c.config.Dir)
 	if err != nil {

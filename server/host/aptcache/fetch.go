@@ -16,7 +16,7 @@ type fetch struct {
 	mu sync.Mutex
 	// changed is closed and replaced at each step.
 	changed chan struct{}
-	// file is what is written; length is what upstream announced, or -1; size is what there is of it.
+	// file is the partial download, length the announced size or -1, and size the number of bytes received.
 	file         *os.File
 	length, size int64
 	readers      int
@@ -35,7 +35,7 @@ func (f *fetch) step(change func()) {
 	f.changed = make(chan struct{})
 }
 
-// begin says where the bytes are. The file is opened once more, so that it can be read even when it was renamed or removed.
+// begin opens the partial download for the readers. The separate descriptor stays valid after a rename or removal.
 func (f *fetch) begin(path string, length int64) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -72,7 +72,7 @@ func (f *fetch) release() {
 	}
 }
 
-// state is a moment of a fetch.
+// state is a snapshot of a fetch.
 type state struct {
 	file         *os.File
 	length, size int64
@@ -88,7 +88,7 @@ func (f *fetch) state() state {
 }
 
 // copyTo answers a reader's request with the bytes as they arrive. A fetch that fails after the first byte breaks the connection,
-// which apt takes for what it is.
+// so that apt detects the failure.
 func (f *fetch) copyTo(w http.ResponseWriter, r *http.Request) {
 	var sent int64
 	started := false

@@ -25,8 +25,8 @@ type Config struct {
 	AptDir string
 	// CacheBytes bounds the package cache. Default: 8 GiB.
 	CacheBytes int64
-	// AllowHosts reports whether the apt proxy may ask a host (with its port where it has one) besides those of the host's
-	// own sources, by http. It is called for each request and must be fast and safe for concurrent use. Default: none.
+	// AllowHosts reports whether the apt proxy may fetch over http from a host (with its port, if any) outside the host's own sources.
+	// It is called for each request and must be fast and safe for concurrent use. Default: none.
 	AllowHosts func(host string) bool
 	// Progress gets the lines of a build of a root file system. Default: they go to Logger, at level debug.
 	Progress func(line string)
@@ -34,7 +34,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Complete fills in what the configuration leaves out; the logger is for one that has none.
+// Complete fills in defaults, with logger as the default logger.
 func (c *Config) Complete(logger *slog.Logger) {
 	if c.CacheDir == "" {
 		c.CacheDir = "/var/cache/provisionr"
@@ -53,12 +53,12 @@ func (c *Config) Complete(logger *slog.Logger) {
 // Archive is safe for concurrent use, also by several processes.
 type Archive struct {
 	config Config
-	// sources of the Debian archive; err says why they are not known. Machines can be listed and removed all the same.
+	// sources of the Debian archive, or the error from reading them. Machines can be listed and removed without them.
 	sources []rootfs.Source
 	err     error
 }
 
-// Open reads the host's sources. That it has none of the Debian archive is found when they are needed.
+// Open reads the host's apt sources. Errors are deferred until Build needs them.
 func Open(config Config) *Archive {
 	config.Complete(slog.Default())
 	a := &Archive{config: config}
@@ -66,7 +66,7 @@ func Open(config Config) *Archive {
 	return a
 }
 
-// Proxy returns the caching proxy. On a host without sources of its own it asks what Config.AllowHosts allows.
+// Proxy returns the caching proxy for the host's sources and Config.AllowHosts.
 func (a *Archive) Proxy() (http.Handler, error) {
 	hosts := map[string]string{}
 	for _, s := range a.sources {
@@ -85,7 +85,7 @@ func (a *Archive) Proxy() (http.Handler, error) {
 
 // Builder builds the recipe's root file system below dir.
 func (a *Archive) Builder(dir string, recipe rootfs.Recipe) *rootfs.Builder {
-	sources, _ := rootfs.SourcesOf(a.sources, recipe.Release) // Build tells that there are none
+	sources, _ := rootfs.SourcesOf(a.sources, recipe.Release) // Build reports the error
 	return &rootfs.Builder{Dir: dir, Recipe: recipe, Sources: sources, Progress: a.Progress}
 }
 
@@ -115,14 +115,14 @@ func (a *Archive) Build(ctx context.Context, dir string, recipe rootfs.Recipe) (
 	if err != nil {
 		return "", err
 	}
-	// The build goes through the same cache as the machines, on a port of the loopback of its own.
+	// The build uses the same cache as the machines, through a temporary loopback port.
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", fmt.Errorf("cannot listen for the build: %w", err)
 	}
 	server := &http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(listener) }) // it ends by Close
+	serving.Go(func() { _ = server.Serve(listener) }) // returns after Close
 	b.Proxy = "http://" + listener.Addr().String()
 	path, err := b.Ensure(ctx)
 	err = errors.Join(err, server.Close())

@@ -72,8 +72,8 @@ func (g Group) Create(l Limits) error {
 	return nil
 }
 
-// Below makes a directory within the group, which gets all of its controllers. A group with one has no processes of its
-// own (cgroups(7), "no internal processes").
+// Below creates a child cgroup with the group's controllers. The group itself can then hold no processes (cgroups(7), "no internal
+// processes").
 func (g Group) Below(name string) (string, error) {
 	dir := filepath.Join(g.Dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -83,8 +83,8 @@ func (g Group) Below(name string) (string, error) {
 	return dir, nil
 }
 
-// enableControllers makes the directory's controllers available below it, each for itself: some cannot be had everywhere,
-// and a machine without a limit is better than no machine.
+// enableControllers enables controllers for the children of dir one by one, ignoring failures. Some hosts lack a controller, and a
+// machine without a limit is better than no machine.
 func enableControllers(dir string) {
 	available, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 	if err != nil {
@@ -109,7 +109,7 @@ func (g Group) Destroy(ctx context.Context) error {
 		}
 		if !populated {
 			err := removeTree(g.Dir)
-			if !errors.Is(err, unix.EBUSY) { // the last process is on its way out
+			if !errors.Is(err, unix.EBUSY) { // EBUSY: the last process is still exiting
 				return err
 			}
 		} else if err := g.kill(); err != nil && !removed(err) {
@@ -123,7 +123,7 @@ func (g Group) Destroy(ctx context.Context) error {
 	}
 }
 
-// removed reports whether an error says that a group is gone. A file that was opened before says so by ENODEV.
+// removed reports whether err means that the cgroup is gone. Files that were already open return ENODEV.
 func removed(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) }
 
 func (g Group) populated() (bool, error) {
@@ -131,7 +131,7 @@ func (g Group) populated() (bool, error) {
 	return strings.Contains(string(events), "populated 1"), err
 }
 
-// kill uses cgroup.kill (Linux 5.14) or, if there is none, kills what the directories list: the caller repeats it.
+// kill uses cgroup.kill (Linux 5.14), or else signals each listed process. The caller repeats it until the group is empty.
 func (g Group) kill() error {
 	err := os.WriteFile(filepath.Join(g.Dir, "cgroup.kill"), []byte("1"), 0)
 	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {

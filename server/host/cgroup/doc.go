@@ -1,3 +1,3 @@
-// Package cgroup keeps the processes of a machine in a cgroup2 directory of its own, on pure cgroup2 hosts and hybrid ones,
-// so that they can be limited and all killed, whatever they have done.
+// Package cgroup keeps the processes of a machine in a cgroup2 directory of its own, on pure cgroup2 hosts and hybrid ones, so that
+// they can be limited and reliably killed.
 package cgroup

@@ -17,7 +17,7 @@ func WriteJSON(path string, value any) error {
 	return Write(path, data)
 }
 
-// Write replaces a file, mode 0600: written, synced and renamed, so that a reader sees the old or the new one whole.
+// Write replaces a file atomically and durably, with mode 0600.
 func Write(path string, data []byte) error {
 	temp := path + ".tmp"
 	f, err := os.OpenFile(temp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
@@ -34,7 +34,7 @@ func Write(path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir writes the names in a directory to disk.
+// SyncDir flushes a directory's entries to disk.
 func SyncDir(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

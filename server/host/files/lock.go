@@ -13,8 +13,8 @@ import (
 // Lock is an exclusive lock on a file that other goroutines and processes respect. It ends with its process.
 type Lock struct{ file *os.File }
 
-// Acquire takes the lock of a file, which is created, and waits for it until ctx ends. Where another has it, waiting is
-// called once; it may be nil. Who has a lock may remove its file: a waiter that got the lock of a removed file tries again.
+// Acquire creates and locks a file, waiting until ctx ends. If the lock is held it calls waiting once, unless that is nil. The
+// holder may remove the file; a waiter that locked a removed file retries.
 func Acquire(ctx context.Context, path string, waiting func()) (*Lock, error) {
 	for {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
@@ -29,7 +29,7 @@ func Acquire(ctx context.Context, path string, waiting func()) (*Lock, error) {
 			return nil, closed
 		}
 		if err == nil {
-			continue // of a removed file
+			continue // the file was removed
 		}
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, &fs.PathError{Op: "flock", Path: path, Err: err}
@@ -55,10 +55,10 @@ func current(f *os.File, path string) bool {
 	return err == nil && os.SameFile(mine, named)
 }
 
-// Release lets the next one have the lock. The file stays.
-func (l *Lock) Release() { _ = l.file.Close() } // closing releases; there is nothing to lose
+// Release unlocks the file and leaves it in place.
+func (l *Lock) Release() { _ = l.file.Close() } // nothing was written
 
-// Remove takes the file away and releases.
+// Remove deletes the file and unlocks it.
 func (l *Lock) Remove() error {
 	err := os.Remove(l.file.Name())
 	l.Release()

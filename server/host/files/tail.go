@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// Tail returns the last bytes, at most limit, of a file that a machine may have written: it follows no link out of dir,
-// and waits for nothing.
+// Tail returns up to limit bytes from the end of an untrusted file. It follows no symlink out of dir and does not block on special
+// files.
 func Tail(dir, name string, limit int64) ([]byte, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

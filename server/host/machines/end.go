@@ -17,8 +17,8 @@ import (
 // killTimeout bounds the wait for killed processes; only one that is stuck in the kernel takes longer.
 const killTimeout = 20 * time.Second
 
-// Terminate buries a machine and has destroy remove all of it, under the machine's lock. Errors are provider errors; a
-// machine that is not there is success.
+// Terminate marks a machine as terminated and calls destroy under its lock. It returns provider errors, and succeeds for an absent
+// machine.
 func (s *Store) Terminate(ctx context.Context, id string, destroy func(ctx context.Context, id string) error) error {
 	if !host.ValidID(id) {
 		return nil // there cannot be such a machine
@@ -37,8 +37,8 @@ func (s *Store) Terminate(ctx context.Context, id string, destroy func(ctx conte
 	return nil
 }
 
-// Destroy kills the machine's cgroup within the scope and removes its link, in whatever state it is. The caller has its
-// lock. The directory, by which the machine is listed, goes last.
+// Destroy kills a machine's processes and removes its cgroup, link and directory. The directory is removed last, so that the
+// machine stays listed until then. The caller holds the lock.
 func (s *Store) Destroy(ctx context.Context, scope, id, link string) error {
 	group, err := cgroup.Of(scope, id)
 	if err != nil {
@@ -55,8 +55,8 @@ func (s *Store) Destroy(ctx context.Context, scope, id, link string) error {
 	return s.Remove(id)
 }
 
-// Cleanup removes all machines, the scope's cgroups, the networks, and the directory as far as it is the store's. It goes on
-// after an error and reports all of them; what could not be removed is removed by the next call.
+// Cleanup removes all machines, the scope's cgroups, the networks and the store's directories. It continues after errors and
+// returns all of them; a later call removes the rest.
 func (s *Store) Cleanup(ctx context.Context, scope string, networks *network.Manager, terminate func(ctx context.Context, id string) error) error {
 	all, err := cgroup.Of(scope, "")
 	if err != nil {
@@ -76,7 +76,7 @@ func (s *Store) Cleanup(ctx context.Context, scope string, networks *network.Man
 		return fmt.Errorf("cannot clean up: %w", failed)
 	}
 	failed = s.Close()
-	// The directory itself may hold more than ours.
+	// This fails if the directory holds other files.
 	_ = os.Remove(filepath.Clean(s.dir))
 	return failed
 }

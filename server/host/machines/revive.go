@@ -8,11 +8,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// reviveInterval is the time between looks for machines that are to run and do not.
+// reviveInterval is how often Revive looks for abandoned machines.
 const reviveInterval = 5 * time.Second
 
-// Revive starts machines again, with their disks, that are to run and have nobody to see to it, until ctx ends: after the host has
-// booted that is all of them. It calls start with the machine's lock, and again until it succeeds.
+// Revive restarts abandoned machines with their disks until ctx ends, for example after a host reboot. It calls start under the
+// machine's lock and retries until that succeeds.
 func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error) {
 	said := map[string]string{}
 	for {

@@ -77,8 +77,8 @@ func (s *Store) Commit(request *provisionrv1.LaunchRequest) error {
 	return files.SyncDir(s.Dir())
 }
 
-// Request returns the request of a machine. It is nil where the directory is a half state of Remove: it is there, and has
-// to go. The error is fs.ErrNotExist where there is no machine.
+// Request returns a machine's launch request, or nil if its directory is partly removed. It returns fs.ErrNotExist if there is no
+// such machine.
 func (s *Store) Request(id string) (*provisionrv1.LaunchRequest, error) {
 	if _, err := os.Stat(s.Path(id)); err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (s *Store) Request(id string) (*provisionrv1.LaunchRequest, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, err // it may be read the next time
+		return nil, err // possibly temporary
 	}
 	request := new(provisionrv1.LaunchRequest)
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, request); err != nil {
@@ -117,7 +117,7 @@ func (s *Store) Bury(id string) error {
 	}
 	age := map[string]time.Time{}
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil { // else another process forgot it
+		if info, err := e.Info(); err == nil { // otherwise another process removed it
 			age[e.Name()] = info.ModTime()
 		}
 	}
@@ -145,14 +145,14 @@ func (s *Store) IDs() ([]string, error) {
 	entries, err := os.ReadDir(s.Dir())
 	var ids []string
 	for _, e := range entries {
-		if host.ValidID(e.Name()) { // else it is not committed
+		if host.ValidID(e.Name()) { // skips uncommitted directories
 			ids = append(ids, e.Name())
 		}
 	}
 	return ids, err
 }
 
-// Left returns the machines of which a directory, here or in other, is left.
+// Left returns the ids of machines that have a directory in the store or in other.
 func (s *Store) Left(other string) ([]string, error) {
 	left := map[string]bool{}
 	for _, dir := range []string{s.Dir(), other} {

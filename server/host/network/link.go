@@ -89,7 +89,7 @@ func removeLinks(alias string) error {
 	return err
 }
 
-// disableIPv6 on one of the host's links: the host must not offer machines a way around their addresses.
+// disableIPv6 disables IPv6 on a host link, so that machines cannot use it to bypass the rules for their IPv4 addresses.
 func disableIPv6(link string) error {
 	err := os.WriteFile(filepath.Join("/proc/sys/net/ipv6/conf", link, "disable_ipv6"), []byte("1"), 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -98,8 +98,7 @@ func disableIPv6(link string) error {
 	return err
 }
 
-// AddTap makes a tap device that outlasts the program that uses it, as a port of the network's bridge (tun(4)). One that
-// is there already is taken.
+// AddTap creates a persistent tap device (tun(4)), or reuses an existing one, and adds it to the network's bridge.
 func (m *Manager) AddTap(name string, n Network) error {
 	bridge, err := netlink.LinkByName(m.Bridge(n.Name))
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 // proxyPort is where the apt proxy listens on every gateway.
 const proxyPort = 3142
 
-// Network is one that was ensured; it is also the record on disk.
+// Network is a validated network, and also its record on disk.
 type Network struct {
 	Name    string       `json:"name"`
 	Prefix  netip.Prefix `json:"prefix"`
@@ -59,7 +59,7 @@ func Parse(n *provisionrv1.Network) (Network, error) {
 
 // Config of a Manager.
 type Config struct {
-	// Cluster is the id of the cluster, Scope marks what is made; see package host. Both are required.
+	// Cluster is the id of the cluster, Scope marks the provider's resources; see package host. Both are required.
 	Cluster, Scope string
 	// Dir holds networks/NAME.json, written before the network's bridge is made, and their lock. Required.
 	Dir string
@@ -91,7 +91,7 @@ func Open(config Config) (*Manager, error) {
 func (m *Manager) records() string { return filepath.Join(m.config.Dir, "networks") }
 func (m *Manager) lock() string    { return filepath.Join(m.config.Dir, "networks.lock") }
 
-// holder is the scope without what all scopes have in common.
+// holder returns the scope without its constant prefix.
 func (m *Manager) holder() string { return strings.TrimPrefix(m.config.Scope, host.Scope("", "")) }
 
 // Bridge is the name of a network's bridge. It fits into the 15 characters of an interface's name.
@@ -122,8 +122,8 @@ func (m *Manager) Place(request *provisionrv1.LaunchRequest) (Network, netip.Pre
 	return n, netip.PrefixFrom(address, n.Prefix.Bits()), nil
 }
 
-// Ensure makes the bridge with the gateway's address, masquerades and forwards for the range, and has Serve serve on the
-// gateway. It is a provider's EnsureNetwork.
+// Ensure implements a provider's EnsureNetwork. It creates the bridge with the gateway's address, enables forwarding and
+// masquerading, and notifies Serve.
 func (m *Manager) Ensure(ctx context.Context, object *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	n, err := Parse(object)
 	if err != nil {
@@ -155,7 +155,7 @@ func (m *Manager) Ensure(ctx context.Context, object *provisionrv1.Network) (*pr
 	return spec, nil
 }
 
-// ensure makes the network on the host; the record comes first, for Remove. The caller has the lock of networks.
+// ensure sets up the network on the host, writing its record first. The caller holds the networks' lock.
 func (m *Manager) ensure(ctx context.Context, n Network) error {
 	path := filepath.Join(m.records(), n.Name+".json")
 	bridge := m.Bridge(n.Name)

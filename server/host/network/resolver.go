@@ -27,8 +27,8 @@ func hostResolvers(root fs.FS) ([]netip.Addr, error) {
 	return nil, nil
 }
 
-// nameservers takes the usable servers from a resolv.conf(5), at most three as resolvers do: IPv4, for machines have no
-// other, and not of the loopback.
+// nameservers returns up to three servers from a resolv.conf(5), the limit of resolvers. It skips IPv6 and loopback addresses,
+// which machines cannot reach.
 func nameservers(resolvConf string) []netip.Addr {
 	var servers []netip.Addr
 	for line := range strings.Lines(resolvConf) {

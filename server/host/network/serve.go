@@ -17,9 +17,9 @@ import (
 	"github.com/provisionr/provisionr/server/host/files"
 )
 
-// Serve serves on the gateways of all networks, present and future, until ctx ends: the package proxy and the time.
-// Networks that are recorded are recreated first, so that machines work again after the host lost them. A service that cannot listen is
-// tried again every ten seconds.
+// Serve serves the package proxy and NTP on the gateways of all current and future networks until ctx ends. Networks that are
+// recorded are recreated first, so that machines work again after the host lost them. A service that cannot listen is tried again
+// every ten seconds.
 func (m *Manager) Serve(ctx context.Context, proxy http.Handler) {
 	m.restore(ctx)
 	var services sync.WaitGroup
@@ -45,7 +45,7 @@ func (m *Manager) Serve(ctx context.Context, proxy http.Handler) {
 	}
 }
 
-// restore makes the recorded networks, each for itself.
+// restore recreates the recorded networks, continuing after errors.
 func (m *Manager) restore(ctx context.Context) {
 	m.mu.Lock()
 	networks := maps.Clone(m.networks)
@@ -62,7 +62,7 @@ func (m *Manager) restore(ctx context.Context) {
 	}
 }
 
-// keep runs a service again and again until ctx ends.
+// keep runs a service and restarts it after failures until ctx ends.
 func (m *Manager) keep(ctx context.Context, name string, n Network, serve func() error) {
 	const pause = 10 * time.Second
 	for {
@@ -105,7 +105,7 @@ func onlyFrom(prefix netip.Prefix, next http.Handler) http.Handler {
 }
 
 func serveTime(ctx context.Context, n Network) error {
-	// With SO_REUSEADDR the port can be had beside a time daemon of the host that has it on all addresses and shares it.
+	// SO_REUSEADDR allows sharing the port with a time daemon of the host that listens on all addresses.
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var failed error
 		err := c.Control(func(fd uintptr) { failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })

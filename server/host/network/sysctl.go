@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/host/files"
 )
 
-// sysctl is a setting of the whole host that machines need at least at a value.
+// sysctl is a host-wide setting for which machines need a minimum value.
 type sysctl struct {
 	// path below /proc/sys, and the least value.
 	path  string
@@ -27,8 +27,8 @@ var sysctls = []sysctl{
 	{"fs/inotify/max_user_instances", 4096},
 }
 
-// The former values are kept in sysctlDir, with a file in its holders per provider that needs the new ones: the last
-// one to let go restores them. All that is below /run, because a reboot resets the settings too.
+// sysctlDir stores the original values, and holdersDir one file per provider that needs the raised ones. The last provider to
+// release them restores the originals. Both are under /run, because a reboot also resets the settings.
 const (
 	runDir     = "/run/provisionr"
 	sysctlDir  = runDir + "/sysctl"
@@ -41,7 +41,7 @@ func (s sysctl) former() string {
 	return filepath.Join(sysctlDir, strings.ReplaceAll(s.path, "/", "."))
 }
 
-// raise records the present value where none is recorded, and sets the least one where it is lower.
+// raise raises the setting to its minimum, first saving the original value unless one is saved already.
 func (s sysctl) raise() error {
 	data, err := os.ReadFile(s.file())
 	if err != nil {
@@ -86,7 +86,7 @@ func holdSysctls(ctx context.Context, holder string) error {
 		return err
 	}
 	return withSysctls(ctx, func() error {
-		// Its directories may have gone with the last holder, before the lock was ours.
+		// The last holder may have removed the directories while this call waited for the lock.
 		err := errors.Join(os.MkdirAll(holdersDir, 0o700), os.WriteFile(filepath.Join(holdersDir, holder), nil, 0o600))
 		for _, s := range sysctls {
 			err = errors.Join(err, s.raise())
@@ -126,7 +126,7 @@ func withSysctls(ctx context.Context, do func() error) error {
 	err = do()
 	if _, gone := os.Stat(sysctlDir); errors.Is(gone, fs.ErrNotExist) {
 		err = errors.Join(err, lock.Remove())
-		_ = os.Remove(runDir) // it may hold more than ours
+		_ = os.Remove(runDir) // fails if it holds other files
 	} else {
 		lock.Release()
 	}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process names one process for ever: a pid is used again, but not with the same start time within one boot.
+// Process identifies a process uniquely: pids are reused, but not with the same start time within one boot.
 type Process struct {
 	PID int
 	// Start is the start time in clock ticks since boot (proc_pid_stat(5), field 22).
@@ -57,8 +57,8 @@ func bootID() (string, error) {
 	return strings.TrimSpace(string(id)), err
 }
 
-// Alive reports whether that very process runs, in that cgroup or below it. payload is a directory of the host. The error
-// says that nobody can tell, as when this process has too many open files: that is no end of the other one.
+// Alive reports whether the process is running in or below the cgroup directory payload. An error, such as too many open files,
+// means that the answer is unknown.
 func (p Process) Alive(payload string) (bool, error) {
 	now, err := Find(p.PID)
 	if err != nil || now != p {
@@ -74,7 +74,7 @@ func (p Process) Outlived() bool {
 	return err == nil && p.Boot != boot
 }
 
-// unlessEnded drops an error that says that there is no such process; reading its files fails with ESRCH while it goes.
+// unlessEnded drops errors that mean that the process is gone. Reading /proc fails with ESRCH while a process exits.
 func unlessEnded(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return nil

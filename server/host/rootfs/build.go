@@ -58,7 +58,7 @@ func (b *Builder) Ensure(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("cannot lock cache: %w", err)
 	}
 	defer lock.Release()
-	if b.Ready() { // the other build
+	if b.Ready() { // built while waiting for the lock
 		return b.Path(), nil
 	}
 	if err := b.sweep(); err != nil {
@@ -106,9 +106,9 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdin = strings.NewReader(render(b.Sources))
 	cmd.Dir = "/"
-	// A kernel's package would make an initial RAM disk for the builder's host, for half a minute (initramfs-tools(7)).
+	// The kernel package would otherwise spend half a minute on an initial RAM disk for the build host (initramfs-tools(7)).
 	cmd.Env = append(os.Environ(), "INITRD=No")
-	// A group of its own, so that the end of ctx ends apt and dpkg too; SIGTERM lets mmdebstrap clean up.
+	// Use a process group, so that cancellation also stops apt and dpkg. SIGTERM lets mmdebstrap clean up.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Unshareflags: syscall.CLONE_NEWNS}
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGTERM) }
 	cmd.WaitDelay = 10 * time.Second
@@ -159,7 +159,7 @@ func (b *Builder) progress(line string) {
 	}
 }
 
-// syncTree writes the file system of dir to disk: the rename that follows promises a whole tree.
+// syncTree flushes the file system of dir, so that the tree is complete on disk before it is renamed.
 func syncTree(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

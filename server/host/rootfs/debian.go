@@ -12,7 +12,8 @@ var packages = []string{
 	"debian-archive-keyring", "bind9-dnsutils",
 }
 
-// dpkgOptions stay in force inside: no manuals (but their folders, for update-alternatives links into them), no waiting for the disk of a machine that is never repaired.
+// dpkgOptions also apply inside machines. They exclude documentation (but not the man directories, which update-alternatives links
+// into) and skip syncs, since a damaged machine is replaced.
 var dpkgOptions = []string{
 	"path-exclude=/usr/share/man/*/*", "path-exclude=/usr/share/doc/*", "path-exclude=/usr/share/locale/*", "force-unsafe-io",
 }
@@ -22,7 +23,7 @@ const (
 	networkdFile = "etc/systemd/network/10-cloud-init-eth0.network.d/provisionr.conf"
 )
 
-// written are files over the packages' own.
+// written are files that add to or replace those of the packages.
 var written = map[string]string{
 	// Only what the cloud-init stub uses. The locale module fails without the package locales; the rest costs seconds.
 	cloudFile: `datasource_list: [NoCloud, None]
@@ -52,7 +53,7 @@ cloud_final_modules: [scripts-user, final-message]
 	"etc/machine-id":                              "",
 }
 
-// masked units would work against the owner of the machine, or have nothing to do in one.
+// masked units would interfere with the machine's owner or are useless in a machine.
 var masked = []string{
 	"apt-daily.timer", "apt-daily-upgrade.timer", "e2scrub_all.timer", "e2scrub_reap.service", "fstrim.timer",
 	"dpkg-db-backup.timer", "man-db.timer", "systemd-firstboot.service", "cloud-init-hotplugd.socket", "console-getty.service", "getty@tty1.service",
@@ -67,13 +68,13 @@ var removed = []string{
 	"etc/ssh/ssh_host_rsa_key", "etc/ssh/ssh_host_rsa_key.pub", "var/lib/man-db/auto-update", "var/lib/dbus/machine-id",
 }
 
-// withIfupdown makes a recipe that of Debian 11, whose cloud-init cannot write for systemd-networkd and whose images have ifupdown.
+// withIfupdown adapts a recipe to Debian 11, whose images use ifupdown and whose cloud-init cannot configure systemd-networkd.
 func withIfupdown(r *Recipe) {
 	r.Packages = slices.DeleteFunc(r.Packages, func(name string) bool { return name == "systemd-resolved" })
 	r.Packages = append(r.Packages, "ifupdown", "resolvconf")
 	r.Enabled = nil
 	delete(r.Files, networkdFile)
 	r.Files[cloudFile] = strings.Replace(r.Files[cloudFile], "['networkd']", "['eni']", 1)
-	// What resolvconf found in the builder's host.
+	// This file holds the build host's resolvers.
 	r.Removed = append(r.Removed, "etc/resolvconf/resolv.conf.d/original")
 }

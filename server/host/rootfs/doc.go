@@ -1,5 +1,5 @@
-// Package rootfs builds and caches root file systems of Debian: what containers share read-only, and what the disks of virtual
-// machines are made from.
+// Package rootfs builds and caches root file systems of Debian. Containers share them read-only, and virtual machine disks are
+// built from them.
 //
 // A root file system is named by the hash of everything that it is made from: the recipe in this package and the host's
 // apt sources. It is built in a temporary directory, synced and renamed, so one with its final name is complete. Builds are serialized

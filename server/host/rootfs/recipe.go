@@ -19,17 +19,17 @@ type Recipe struct {
 	Release Release
 	// Packages besides the essential ones.
 	Packages []string
-	// Files are written over the packages' own, by path without the first slash.
+	// Files to add or replace, by path without the leading slash.
 	Files map[string]string
-	// Masked units would work against the owner of the machine, or have nothing to do in one.
+	// Masked lists the systemd units to mask.
 	Masked []string
 	// Enabled units that Debian leaves off.
 	Enabled []string
-	// Removed paths: keys that each machine must make for itself, and what no one reads.
+	// Removed lists the paths to delete, such as keys that each machine must generate itself.
 	Removed []string
 }
 
-// Container is for machines that have the host's kernel.
+// Container returns the recipe for machines that share the host's kernel.
 func Container(release Release) Recipe {
 	r := Recipe{
 		Release: release, Packages: slices.Clone(packages), Files: maps.Clone(written), Masked: slices.Clone(masked), Enabled: slices.Clone(enabled), Removed: slices.Clone(removed),
@@ -40,10 +40,10 @@ func Container(release Release) Recipe {
 	return r
 }
 
-// RootDevice is where the kernel of a [VirtualMachine] looks for its root file system: a driver that is built into it.
+// RootDevice is the root device of a [VirtualMachine]. Its driver is built into the kernel.
 const RootDevice = "/dev/nvme0n1"
 
-// VirtualMachine is for machines that have a kernel of their own, which is [Kernel]. It needs no initial RAM disk.
+// VirtualMachine returns the recipe for machines with their own [Kernel], which needs no initial RAM disk.
 func VirtualMachine(release Release) Recipe {
 	r := Container(release)
 	r.Packages = append(r.Packages, "linux-image-cloud-amd64", "kmod", "e2fsprogs", "cloud-guest-utils")

@@ -13,17 +13,16 @@ type Release struct {
 	Number, Codename string
 }
 
-// releases that root file systems are built of, the oldest first.
 var releases = []Release{{"11", "bullseye"}, {"12", "bookworm"}, {"13", "trixie"}}
 
-// Releases that root file systems are built of, the oldest first.
+// Releases returns the supported releases, oldest first.
 func Releases() []Release { return slices.Clone(releases) }
 
-// Default is the release of machines whose pool names no operating system. It is not the newest: another one would have the
-// machines of such pools replaced.
+// Default is the release of machines whose pool names no operating system. It is not the newest, because changing it would replace
+// the machines of those pools.
 func Default() Release { return releases[1] }
 
-// Find returns the release that an operating system is, and whether there is one. Nil is [Default].
+// Find returns the release of an operating system and whether it is supported. Nil means [Default].
 func Find(os *provisionrv1.OperatingSystem) (Release, bool) {
 	if os == nil {
 		return Default(), true
@@ -35,7 +34,7 @@ func Find(os *provisionrv1.OperatingSystem) (Release, bool) {
 	return releases[i], true
 }
 
-// Offered names what [Find] finds, for people.
+// Offered lists the supported releases, for messages.
 func Offered() string {
 	var numbers []string
 	for _, r := range releases {

@@ -20,11 +20,11 @@ type Source struct {
 	Components []string
 }
 
-// archiveKeyring is Debian's own: only sources that it, or no explicit key, signs are the Debian archive.
+// archiveKeyring is Debian's keyring. Sources signed by any other key are not part of the Debian archive.
 const archiveKeyring = "debian-archive-keyring"
 
-// ReadSources returns the sources of the Debian archive, of whatever release, from an apt configuration directory (usually
-// /etc/apt): http and https, component main at least. Other repositories of the host are nobody's business here.
+// ReadSources returns the sources of the Debian archive, for any release, from an apt configuration directory (usually /etc/apt):
+// http and https, component main at least. Other repositories of the host are ignored.
 func ReadSources(apt fs.FS) ([]Source, error) {
 	names := []string{"sources.list"}
 	entries, err := fs.ReadDir(apt, "sources.list.d")
@@ -54,8 +54,7 @@ func ReadSources(apt fs.FS) ([]Source, error) {
 	}), nil
 }
 
-// SourcesOf returns the host's sources of a release. A host that has none of it has the archive all the same: they are those of
-// the newest release that it has, for the other one.
+// SourcesOf returns the host's sources for a release. If there are none, it derives them from those of the host's newest release.
 func SourcesOf(sources []Source, release Release) ([]Source, error) {
 	own := func(r Release) ([]Source, bool) {
 		of := archiveOnly(sources, r)

@@ -33,7 +33,7 @@ func (p *Provider) elastic(ctx context.Context, wanted ...string) (map[string]ty
 	return all, nil
 }
 
-// checkAddresses refuses addresses that are not the account's.
+// checkAddresses rejects Elastic IP addresses that the account does not own.
 func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
 	if len(wanted) == 0 {
 		return nil
@@ -54,7 +54,7 @@ func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
 	return nil
 }
 
-// fix returns when an instance has its reserved address, which EC2 gives to running ones. It goes with the instance's end.
+// fix associates the machine's Elastic IP address once the instance is running. EC2 disassociates it at termination.
 func (p *Provider) fix(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, made types.Instance) error {
 	wanted, id := r.GetPublicAddress(), awssdk.ToString(made.InstanceId)
 	if wanted == "" {
@@ -80,7 +80,7 @@ func (p *Provider) fix(ctx context.Context, api *apis, r *provisionrv1.LaunchReq
 		_, err = api.ec2.AssociateAddress(ctx, &ec2.AssociateAddressInput{
 			AllocationId: address.AllocationId, InstanceId: made.InstanceId, AllowReassociation: awssdk.Bool(false),
 		})
-		// Until it runs, and is seen everywhere, an instance is said to be in no state for that.
+		// EC2 returns these codes until the instance is running and visible everywhere.
 		if err != nil && !hasCode(err, "IncorrectInstanceState", "InvalidInstanceID", "InvalidInstanceID.NotFound", "Resource.AlreadyAssociated") {
 			return "", p.classify(ctx, "give elastic address "+wanted+" to "+id, err)
 		}

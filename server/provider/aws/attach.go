@@ -16,16 +16,16 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The pauses between two looks at disks that are on their way, and how long a launch waits for them before it is to be called
-// again. An instance takes some seconds until volumes can be attached to it.
+// The range of the polling interval, and how long a launch polls before it fails and must be retried. Volumes can only be attached
+// some seconds after the launch.
 const (
 	firstLook     = 20 * time.Millisecond
 	lastLook      = 4 * time.Second
 	attachTimeout = 2 * time.Minute
 )
 
-// attaching gives an instance the kept disks of its slot. Each look at the cloud says what is to be done next, whoever has begun
-// it: a launch that was cut off goes on like this as well.
+// attaching attaches a slot's kept disks to an instance. Each step depends only on the state in EC2, so a retry resumes an
+// interrupted launch.
 type attaching struct {
 	*Provider
 	api      *apis
@@ -33,12 +33,11 @@ type attaching struct {
 	instance types.Instance
 	// disks holds every disk seen in any lookup, so that one missing from a later lookup is not created again.
 	disks map[uint32]keptDisk
-	// grows has the volumes that were to grow, and whether EC2 does it.
+	// grows records, by volume id, whether EC2 accepted a resize.
 	grows map[string]bool
 }
 
-// attach returns when the instance has all of its kept disks, of which some were there before. There is an instance, so no error says
-// that nothing was made.
+// attach returns when all kept disks are attached to the instance. The disks argument holds those that existed before the launch.
 func (p *Provider) attach(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, made types.Instance, disks map[uint32]keptDisk) error {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil
@@ -47,7 +46,7 @@ func (p *Provider) attach(ctx context.Context, api *apis, r *provisionrv1.Launch
 	return await(ctx, a.look)
 }
 
-// await looks until nothing is missing of an instance that exists. So no error says that nothing was made.
+// await polls until nothing is missing. The instance already exists, so errors that would imply otherwise become Unknown.
 func await(ctx context.Context, look func(context.Context) (missing string, err error)) error {
 	began := time.Now()
 	for pause := firstLook; ; pause = min(2*pause, lastLook) {
@@ -73,7 +72,7 @@ func await(ctx context.Context, look func(context.Context) (missing string, err 
 	}
 }
 
-// living returns an instance as it is now, or why it has ended.
+// living returns the current state of an instance, or an error with the reason if it was terminated.
 func (p *Provider) living(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
 	now, err := p.current(ctx, made)
 	if err == nil && !alive(now) {
@@ -82,7 +81,7 @@ func (p *Provider) living(ctx context.Context, r *provisionrv1.LaunchRequest, ma
 	return now, err
 }
 
-// look does what can be done now, and says what is missing yet.
+// look advances every disk by one step and describes one that is not attached yet, if any.
 func (a *attaching) look(ctx context.Context) (missing string, err error) {
 	if a.instance, err = a.living(ctx, a.request, a.instance); err != nil {
 		return "", err
@@ -113,7 +112,8 @@ func (a *attaching) look(ctx context.Context) (missing string, err error) {
 	return missing, nil
 }
 
-// create makes a disk that the slot has never had. Its token is the machine's: EC2 may not show yet what the call before has made.
+// create creates a new disk for the slot. The client token prevents a duplicate if EC2 does not yet list the disk of an earlier
+// call.
 func (a *attaching) create(ctx context.Context, n uint32) error {
 	r, zone := a.request, a.request.GetChoice().GetZone()
 	if a.instance.Placement != nil {
@@ -132,7 +132,7 @@ func (a *attaching) create(ctx context.Context, n uint32) error {
 	return nil
 }
 
-// advance takes a disk one step further. It returns what the disk is before it is attached, "" thereafter.
+// advance grows or attaches a disk. It returns the disk's pending state, or "" once it is attached.
 func (a *attaching) advance(ctx context.Context, d keptDisk) (string, error) {
 	if d.State == types.VolumeStateCreating || d.State == types.VolumeStateError {
 		return string(d.State), nil
@@ -151,18 +151,19 @@ func (a *attaching) advance(ctx context.Context, d keptDisk) (string, error) {
 	if a.instance.State != nil && a.instance.State.Name == types.InstanceStateNamePending {
 		return "waiting for instance " + awssdk.ToString(a.instance.InstanceId) + " to run", nil
 	}
-	// A volume that is attached so is not deleted with its instance ("Preserve data when an instance is terminated", EC2 User Guide).
+	// A volume attached after the launch is not deleted with its instance ("Preserve data when an instance is terminated", EC2 User
+	// Guide).
 	_, err := a.api.ec2.AttachVolume(ctx, &ec2.AttachVolumeInput{
 		VolumeId: d.VolumeId, InstanceId: a.instance.InstanceId, Device: awssdk.String(deviceName(int(d.number - 1))),
 	})
 	if err != nil && !hasCode(err, "IncorrectState", "VolumeInUse", "InvalidInstanceID.NotFound", "InvalidVolume.NotFound") {
 		return "", a.classify(ctx, "attach disk "+d.id(), err)
 	}
-	return "attaching", nil // else the next look says why not
+	return "attaching", nil // the next poll shows why an attach failed
 }
 
-// grow makes a disk larger, and reports whether it is on its way. EC2 limits how often a volume changes, by hours: until then the
-// machine has it as it is.
+// grow resizes a disk and reports whether the resize is in progress. EC2 requires hours between modifications of a volume; if it
+// refuses, the disk keeps its size.
 func (a *attaching) grow(ctx context.Context, d keptDisk, gib int32) (bool, error) {
 	if grows, asked := a.grows[d.id()]; asked {
 		return grows, nil

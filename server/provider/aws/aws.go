@@ -17,19 +17,19 @@ const userDataLimit = 16 << 10
 
 // Config of a Provider.
 type Config struct {
-	// ClusterID is the tag that marks what belongs to this cluster. Required.
+	// ClusterID is the tag value that marks this cluster's resources. Required.
 	ClusterID string
-	// Spec says the region, where the APIs are served and whose credentials are used. Required, with a region.
+	// Spec gives the region, endpoints and source of credentials. Required, with a region.
 	Spec *provisionrv1.AwsProvider
 	// CallsPerSecond bounds all calls together. Default: only EC2's published buckets, one for each action.
 	CallsPerSecond float64
-	// Limiter of the account, where several providers share it; CallsPerSecond has no meaning then. Default: an own one.
+	// Limiter lets providers share an account's limits, and overrides CallsPerSecond. Default: a new limiter.
 	Limiter *provider.Limiter
-	// HTTP makes the requests; the endpoints' own certificate authorities have no meaning then. Default: the SDK's client.
+	// HTTP sends the requests; if set, the endpoints' certificate authorities are ignored. Default: the SDK's client.
 	HTTP *http.Client
 	// CallTimeout bounds one call, without the wait for the Limiter. Default: 60s.
 	CallTimeout time.Duration
-	// SettleWindow is what Capabilities says: how long after its deadline a launch may still show. Default: 2m.
+	// SettleWindow is how long after a launch's deadline the instance may still appear. Default: 2m.
 	SettleWindow time.Duration
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
@@ -45,8 +45,8 @@ type Provider struct {
 	recent  recent
 	notices notices
 	pause   backoff
-	lacking sync.Map // what is done without, as it was logged
-	// firewall is held while groups are changed: two calls that make the same group would meet.
+	lacking sync.Map // fallback warnings already logged
+	// firewall serializes changes to security groups, so that two calls do not create the same group.
 	firewall semaphore
 
 	mu   sync.Mutex

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// How long answers are used again. What machines come and go by, groups for one, is never cached.
+// Cache lifetimes. Data that decides launches and deletions, such as a pool's groups, is never cached.
 const (
 	slowly = time.Hour        // types, offerings, regions
 	often  = 5 * time.Minute  // images and parameters

@@ -36,7 +36,7 @@ const (
 	serviceSTS service = "sts"
 )
 
-// endpoint returns where the service is served, nil for the region's own.
+// endpoint returns the configured endpoint of a service, or nil for the region's default.
 func endpoint(spec *provisionrv1.AwsProvider, s service) *provisionrv1.Endpoint {
 	switch s {
 	case serviceEC2:
@@ -51,8 +51,8 @@ type httpClient interface {
 	Do(*http.Request) (*http.Response, error)
 }
 
-// httpClients makes the HTTP clients of the services that need their own: each may have another certificate authority. The
-// others have the SDK's, which honours AWS_CA_BUNDLE.
+// httpClients returns an HTTP client for each service with a custom certificate authority. The others use the SDK's client, which
+// honours AWS_CA_BUNDLE.
 func httpClients(c Config) (map[service]httpClient, error) {
 	clients := map[service]httpClient{}
 	for _, s := range []service{serviceEC2, serviceSSM, serviceSTS} {
@@ -76,13 +76,12 @@ func httpClients(c Config) (map[service]httpClient, error) {
 // apis are the clients of the account.
 type apis struct {
 	ec2 *ec2.Client
-	ssm *ssm.Client // nil where EC2 is not AWS's own and nothing says where the parameters are
-	// foreign says that EC2 is served by another than AWS, which may lack what EC2 documents, as client tokens.
+	ssm *ssm.Client // nil for a foreign EC2 without an SSM endpoint
+	// foreign is true for an EC2-compatible server not run by AWS, which may lack features such as client tokens.
 	foreign bool
 }
 
-// api returns the clients, made at the first call: the credential chain reads the environment and files then. A failure is
-// not kept, so that a person can put it right without a restart.
+// api returns the clients, creating them on first use. Failures are not cached, so credentials can be fixed without a restart.
 func (p *Provider) api(ctx context.Context) (*apis, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,7 +102,7 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 	if arn := p.config.Spec.GetRoleArn(); arn != "" {
 		at := serviceSTS
 		if all.foreign && p.config.Spec.GetSts().GetUrl() == "" {
-			at = serviceEC2 // AWS cannot know the credentials, and such servers have everything at one address
+			at = serviceEC2 // AWS would reject these credentials, and such servers serve all APIs at one address
 		}
 		security := sts.NewFromConfig(c, func(o *sts.Options) {
 			p.reach(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
@@ -122,7 +121,7 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 	return p.apis, nil
 }
 
-// foreign reports whether an endpoint, "" for the region's own, is of another than AWS.
+// foreign reports whether an endpoint is outside AWS. An empty endpoint is the region's default.
 func foreign(endpoint string) bool {
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Hostname() == "" {
@@ -165,13 +164,13 @@ func (p *Provider) load(ctx context.Context) (awssdk.Config, error) {
 	return c, nil
 }
 
-// sdkSays takes what the SDK would write to standard error, as of a connection that was cut. The call itself fails too, or
-// it did not matter.
+// sdkSays logs SDK messages, such as those about broken connections, at debug level. Failures that matter are also returned by the
+// call.
 func (p *Provider) sdkSays(level logging.Classification, format string, values ...any) {
 	p.log.Debug("the sdk says", "level", string(level), "message", fmt.Sprintf(format, values...))
 }
 
-// reach sets where and how a service is reached, as far as the specification says so.
+// reach applies the configured endpoint and HTTP client of a service.
 func (p *Provider) reach(s service, base **string, current httpClient, use func(httpClient)) {
 	if at := endpoint(p.config.Spec, s).GetUrl(); at != "" {
 		*base = &at
@@ -183,9 +182,8 @@ func (p *Provider) reach(s service, base **string, current httpClient, use func(
 	use(inMemory{client})
 }
 
-// inMemory sends bodies from memory. The SDK closes a request's body as soon as there is an answer, and net/http, which may
-// not have found the end of a streamed body by then, takes that for an error and closes the connection under the answer:
-// with a server that is near, a call that has acted would look as if it had failed.
+// inMemory buffers request bodies. The SDK closes a body as soon as the response arrives. If net/http has not yet read the body's
+// EOF, it treats that as an error and closes the connection, so a successful call to a nearby server would appear to fail.
 type inMemory struct{ next httpClient }
 
 func (c inMemory) Do(r *http.Request) (*http.Response, error) {
@@ -201,7 +199,7 @@ func (c inMemory) Do(r *http.Request) (*http.Response, error) {
 	return c.next.Do(sent)
 }
 
-// chain marks failures of the default credential chain, to tell them from those of a call.
+// chain wraps failures of the default credential chain, to distinguish them from API errors.
 type chain struct{ next awssdk.CredentialsProvider }
 
 func (c chain) Retrieve(ctx context.Context) (awssdk.Credentials, error) {

@@ -16,8 +16,8 @@ import (
 // consoleLimit in bytes is what EC2 keeps of a console.
 const consoleLimit = 64 << 10
 
-// Console implements provider.Provider. An instance that has written nothing yet has an empty console. Where EC2 has ended it, or has
-// never started it, the last line says why.
+// Console implements provider.Provider. An instance that has written nothing yet has an empty console. If EC2 terminated the
+// instance or failed to start it, the last line gives the reason.
 func (p *Provider) Console(ctx context.Context, machineID, providerID string) (string, error) {
 	found, err := p.describe(ctx, machineID)
 	if err != nil {
@@ -40,19 +40,19 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 		return text, err
 	}
 	if err != nil {
-		text = "" // what is gone has no console for long
+		text = "" // EC2 soon discards the console of a terminated instance
 	}
 	end := fmt.Sprintf("instance %s is %s%s\n", awssdk.ToString(chosen.InstanceId), chosen.State.Name, reason(*chosen))
 	return strings.TrimLeft(strings.TrimRight(text, "\n")+"\n"+end, "\n"), nil
 }
 
-// output is what an instance has written, as EC2 has it.
+// output returns an instance's console output.
 func (p *Provider) output(ctx context.Context, machineID string, chosen *types.Instance) (string, error) {
 	api, err := p.api(ctx)
 	if err != nil {
 		return "", err
 	}
-	// The latest output is for instances on the Nitro system only; others have what is posted after each change of state.
+	// Only Nitro instances support Latest. The others return the output saved at their last state change.
 	out, err := api.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: chosen.InstanceId, Latest: awssdk.Bool(true)})
 	if hasCode(err, "UnsupportedOperation", "InvalidParameterCombination", "InvalidParameterValue") {
 		out, err = api.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: chosen.InstanceId})

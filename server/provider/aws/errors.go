@@ -13,10 +13,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// kindOf maps error codes to kinds ("Error codes for the Amazon EC2 API", Amazon EC2 Developer Guide; "Common errors" of
-// Systems Manager and STS). Codes with a reason of their own come first; families are in classify.
+// kindOf maps error codes to kinds ("Error codes for the Amazon EC2 API", Amazon EC2 Developer Guide; "Common errors" of Systems
+// Manager and STS). Codes not listed here are classified by pattern in kindOfCode.
 var kindOf = map[string]provider.Kind{
-	// No room now, or not here: the next choice may have it.
+	// Capacity is lacking for now or in this zone; another choice may succeed.
 	codeNoSpotRole:                         provider.NoCapacity,
 	"InsufficientAddressCapacity":          provider.NoCapacity,
 	"InsufficientCapacity":                 provider.NoCapacity,
@@ -70,7 +70,7 @@ var kindOf = map[string]provider.Kind{
 	"ParameterNotFound":        provider.NotFound,
 	"ParameterVersionNotFound": provider.NotFound,
 
-	// Who we are, or what that may do.
+	// Authentication and authorization.
 	"AccessDenied":                        provider.Unauthorized,
 	"AccessDeniedException":               provider.Unauthorized,
 	"AccountDisabled":                     provider.Unauthorized,
@@ -104,7 +104,7 @@ var kindOf = map[string]provider.Kind{
 	"ThrottledException":        provider.RateLimited,
 	"TooManyRequestsException":  provider.RateLimited,
 
-	// The state of things is in the way, which may change by itself, or an earlier call has acted.
+	// A conflicting state that may be temporary, or the result of an earlier call.
 	"DependencyViolation":          provider.Unknown,
 	"IdempotentInstanceTerminated": provider.Unknown,
 	"IdempotentParameterMismatch":  provider.Unknown,
@@ -115,11 +115,11 @@ var kindOf = map[string]provider.Kind{
 	"RequestExpired":               provider.Unknown, // the SDK learns the clock's offset from it
 }
 
-// codeNoSpotRole refuses the first spot instance of an account, for which EC2 makes a role ("Service-linked role for Spot Instance
-// requests", EC2 User Guide). On demand there may be room.
+// codeNoSpotRole means that EC2 may not create the role needed for an account's first spot instance ("Service-linked role for Spot
+// Instance requests", EC2 User Guide). An on-demand launch may still succeed.
 const codeNoSpotRole = "AuthFailure.ServiceLinkedRoleCreationNotPermitted"
 
-// kindOfCode returns the decision that an error code of AWS asks for; status is the HTTP status, 0 if unknown.
+// kindOfCode classifies an AWS error code. status is the HTTP status, or 0 if unknown.
 func kindOfCode(code string, status int) provider.Kind {
 	if kind, ok := kindOf[code]; ok {
 		return kind
@@ -165,14 +165,14 @@ func hasCode(err error, codes ...string) bool {
 	return false
 }
 
-// lacks reports whether err says that the server does not have the action at all, as servers other than AWS's may not. It
-// logs that once for each way to do without.
+// lacks reports whether err means that the server does not implement the action, as is possible with a foreign EC2. It logs each
+// fallback once.
 func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 	code, status := codeOf(err)
 	switch code {
 	case "InvalidAction", "UnknownAction", "UnknownOperationException", "UnsupportedAction", "NotImplemented", "NotImplementedException":
 	default:
-		missing := status == http.StatusNotFound && kindOfCode(code, status) != provider.NotFound // EC2's own have status 400
+		missing := status == http.StatusNotFound && kindOfCode(code, status) != provider.NotFound // EC2 reports missing resources with status 400
 		if !missing && status != http.StatusNotImplemented && status != http.StatusMethodNotAllowed {
 			return false
 		}
@@ -181,7 +181,7 @@ func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 	return true
 }
 
-// warnOnce logs a warning that would else come with each call.
+// warnOnce logs each distinct warning only once.
 func (p *Provider) warnOnce(ctx context.Context, text string, args ...any) {
 	if _, logged := p.lacking.LoadOrStore(text, true); !logged {
 		p.log.WarnContext(ctx, text, args...)
@@ -193,7 +193,7 @@ func throttled(err error) bool {
 	return (code != "" || status != 0) && kindOfCode(code, status) == provider.RateLimited
 }
 
-// classify turns the error of a call into one of package provider; doing says what was to be done, as "list instances".
+// classify converts an SDK error to a provider error. doing names the operation, such as "list instances".
 func (p *Provider) classify(ctx context.Context, doing string, err error) error {
 	var own *provider.Error
 	var missing *credentialsError
@@ -221,8 +221,8 @@ func (p *Provider) classify(ctx context.Context, doing string, err error) error 
 	}
 }
 
-// refused tells the ways apart in which AWS does not let somebody do something: it does not know them, they may not, or their account
-// may not yet ("Error codes for the Amazon EC2 API", Amazon EC2 Developer Guide). Only what has no signature to quote is repeated.
+// refused distinguishes invalid credentials, missing permissions and account restrictions ("Error codes for the Amazon EC2 API",
+// Amazon EC2 Developer Guide). It quotes only messages that cannot contain a signed request.
 func (p *Provider) refused(doing string, err error, code string, status int) error {
 	said := message(err, code, status)
 	switch code {
@@ -240,7 +240,7 @@ func (p *Provider) refused(doing string, err error, code string, status int) err
 	return p.unauthorized("they are refused: " + code)
 }
 
-// transport is an error without an answer of AWS. Its text is that of the innermost cause: the SDK's own quotes the whole
+// transport is a failure without a usable response. It shows only the innermost cause, because the SDK's message quotes the whole
 // request.
 type transport struct{ err error }
 
@@ -262,7 +262,7 @@ func (t transport) Error() string {
 	return t.err.Error()
 }
 
-// message returns what AWS says, shortened: an encoded authorization message goes over kilobytes and tells nobody anything.
+// message returns AWS's error message, shortened and without the encoded authorization message, which is kilobytes of opaque text.
 func message(err error, code string, status int) string {
 	var api smithy.APIError
 	if !errors.As(err, &api) {

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// EnsureFirewall implements provider.FirewallGroups. What is missing is allowed before what is too much is removed, so
-// that a rule which only changes its form does not fail in between.
+// EnsureFirewall implements provider.FirewallGroups. New rules are added before old ones are removed, so that traffic allowed by
+// both is not interrupted.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	n, err := p.findNetwork(ctx, f.Network)
 	if err != nil {
@@ -33,7 +33,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 		if !ok {
 			labels := f.Labels
 			if pool != f.Pool {
-				labels = nil // it gets its own with its own rules
+				labels = nil // that pool's own EnsureFirewall sets its labels
 			}
 			if group, err = p.createGroup(ctx, n, pool, p.groupTags(pool, labels)); err != nil {
 				return err
@@ -67,7 +67,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 		}
 		removed += len(rules)
 	}
-	if full { // with what is removed there may be room
+	if full { // the removals may have made room
 		if parts, err = p.spread(ctx, n, f, own, parts, add); err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 		if !ok {
 			name := groupName(p.config.ClusterID, pool)
 			lines = append(lines, "create security group "+name)
-			ids[pool] = name // no id yet: the name is as unique
+			ids[pool] = name // the name stands in for the id
 		}
 	}
 	add, remove, err := changes(f, append([]types.SecurityGroup{groups[f.Pool]}, partsOf(all, f.Pool)...), ids)
@@ -119,10 +119,10 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 	return lines, nil
 }
 
-// usualRules is how many inbound rules of each version of IP a group takes, unless the account's quota is raised.
+// usualRules is the default quota of inbound rules per group and IP version.
 const usualRules = 60
 
-// changes compares a pool's groups with what its rules ask for: what none has, and by group what is too much.
+// changes returns the wanted rules that none of the groups has, and the surplus rules by group id.
 func changes(f provider.Firewall, groups []types.SecurityGroup, ids map[string]string) (add []rule, remove map[string][]rule, err error) {
 	for _, r := range f.Rules {
 		one, err := ruleOf(r, ids)
@@ -221,8 +221,7 @@ func (p *Provider) deleteGroup(ctx context.Context, pool, id string, all []types
 	return err
 }
 
-// interfacesOf returns the network interfaces that are in a group: rules are not removed from one that is in use. The error
-// is the API's own.
+// interfacesOf returns the network interfaces in a group. The error is not classified.
 func (p *Provider) interfacesOf(ctx context.Context, group string) (users []types.NetworkInterface, err error) {
 	api, err := p.api(ctx)
 	if err != nil {

@@ -40,10 +40,10 @@ func (p *Provider) allGroups(ctx context.Context, vpc string) ([]types.SecurityG
 	return all, nil
 }
 
-// poolOf returns whose group it is.
+// poolOf returns the pool that owns a group.
 func poolOf(g types.SecurityGroup) string { return cmp.Or(tag(g.Tags, tagPool), tag(g.Tags, tagMore)) }
 
-// firstOf returns the first group of each pool: the one that rules of others name.
+// firstOf returns each pool's primary group, which is the one that other pools' rules refer to.
 func firstOf(all []types.SecurityGroup) map[string]types.SecurityGroup {
 	byPool := map[string]types.SecurityGroup{}
 	for _, g := range all {
@@ -68,8 +68,8 @@ func (p *Provider) groupsOf(ctx context.Context, vpc, pool string) (ids []string
 	return ids, err
 }
 
-// createGroup makes a group of a pool with these tags, which lets nobody in and everything out. One that exists already, as reads lag, is
-// taken if it is ours.
+// createGroup creates a group that allows all outbound and no inbound traffic. If a stale read missed an existing group of this
+// pool, it returns that group.
 func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags map[string]string) (types.SecurityGroup, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -83,7 +83,7 @@ func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags
 	if err == nil {
 		p.log.InfoContext(ctx, "security group created", "pool", pool, "group", awssdk.ToString(out.GroupId))
 		group := types.SecurityGroup{GroupId: out.GroupId, GroupName: awssdk.String(name), VpcId: awssdk.String(n.id), Tags: tagsOf(tags)}
-		group.IpPermissionsEgress = permissions(egress(n)) // what EC2 makes a new group with
+		group.IpPermissionsEgress = permissions(egress(n)) // EC2's default for a new group
 		return group, nil
 	}
 	if !hasCode(err, "InvalidGroup.Duplicate") {
@@ -107,7 +107,7 @@ func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags
 	return types.SecurityGroup{}, provider.Errorf(provider.Unknown, "security group %s was created a moment ago and is not shown yet", name)
 }
 
-// tagGroup writes what a group's tags lack of a pool's labels. Others' tags stay, and so do those that were wanted before.
+// tagGroup adds missing labels to a group's tags. It never removes a tag.
 func (p *Provider) tagGroup(ctx context.Context, group types.SecurityGroup, labels map[string]string) error {
 	missing := allowed(labels)
 	maps.DeleteFunc(missing, func(key, value string) bool {
@@ -168,7 +168,7 @@ func (p *Provider) furtherGroups(ctx context.Context, vpc string, names []string
 	return slices.Compact(found), nil
 }
 
-// egress is what every group lets out: everything.
+// egress returns the rules that allow all outbound traffic.
 func egress(n network) []rule {
 	all := []rule{{protocol: "-1", from: noPort, to: noPort, cidr: "0.0.0.0/0"}}
 	if n.ipv6 {
@@ -177,7 +177,7 @@ func egress(n network) []rule {
 	return all
 }
 
-// ensureEgress puts back what somebody has removed, or what the network had no IPv6 for when the group was made.
+// ensureEgress adds outbound rules that were removed by hand, or are missing because the network got IPv6 later.
 func (p *Provider) ensureEgress(ctx context.Context, n network, group types.SecurityGroup) error {
 	add, _ := diff(rulesOf(group.IpPermissionsEgress, awssdk.ToString(group.OwnerId)), egress(n))
 	if len(add) == 0 {
@@ -196,7 +196,7 @@ func (p *Provider) ensureEgress(ctx context.Context, n network, group types.Secu
 	}, "InvalidPermission.Duplicate")
 }
 
-// authorize adds rules to a group; those that it has already are no error.
+// authorize adds rules to a group, ignoring those that exist already.
 func (p *Provider) authorize(ctx context.Context, group string, rules []rule) error {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -207,13 +207,13 @@ func (p *Provider) authorize(ctx context.Context, group string, rules []rule) er
 		return err
 	}, "InvalidPermission.Duplicate")
 	if provider.KindOf(err) == provider.NotFound {
-		// A group that was made a moment ago is not seen everywhere yet.
+		// A new group may not be visible everywhere yet.
 		return provider.Errorf(provider.Unknown, "%w", err)
 	}
 	return err
 }
 
-// revoke removes rules from a group; those that it does not have are no error, nor is a group that is gone.
+// revoke removes rules from a group, ignoring a missing rule or group.
 func (p *Provider) revoke(ctx context.Context, group string, rules []rule) error {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -228,8 +228,8 @@ func (p *Provider) revoke(ctx context.Context, group string, rules []rule) error
 // rulesPerCall bounds the rules of one call, far below the 1000 that a group can have at all.
 const rulesPerCall = 200
 
-// each calls change for all rules together. EC2 refuses a call as a whole for one rule that is there already, or is not:
-// then each rule has its own call, and the codes of such refusals are no errors.
+// each calls change with batches of rules. EC2 rejects a whole batch if one rule is a duplicate or missing, so after a harmless
+// error code the rules are retried one by one and such codes are ignored.
 func (p *Provider) each(ctx context.Context, doing string, rules []rule, change func([]rule) error, harmless ...string) error {
 	for some := range slices.Chunk(rules, rulesPerCall) {
 		err := change(some)

@@ -18,20 +18,20 @@ import (
 // filterValues is how many values the filters of one call may have ("List and filter your resources", EC2 User Guide).
 const filterValues = 200
 
-// noVolumes is what is done without at a server that cannot list volumes.
+// noVolumes describes the fallback for a server that cannot list volumes.
 const noVolumes = "volumes that outlive their machine are not found"
 
 // keptDisk is a volume that outlives its machine.
 type keptDisk struct {
 	types.Volume
 	slot string
-	// number in hardware.disks, from 1; 0 for a volume that is attached to no further machine.
+	// number is the position in hardware.disks, from 1. It is 0 for a volume that will not be attached again.
 	number uint32
 }
 
 func (d keptDisk) id() string { return awssdk.ToString(d.VolumeId) }
 
-// attachment returns what the volume has to do with an instance, also while it is attaching or detaching, or nil.
+// attachment returns the volume's attachment, including one that is attaching or detaching, or nil.
 func (d keptDisk) attachment() *types.VolumeAttachment {
 	for i := range d.Attachments {
 		if d.Attachments[i].State != types.VolumeAttachmentStateDetached {
@@ -49,8 +49,8 @@ func (d keptDisk) holder() string {
 	return ""
 }
 
-// diskNumber is which of its slot's disks a volume is, 0 where nothing says so: its tag, or the device of one that was made with
-// its machine, until disks belonged to slots.
+// diskNumber returns a volume's position among its slot's disks, or 0 if unknown. Legacy volumes, created before disks belonged to
+// slots, have no tag for it and are identified by their device name.
 func diskNumber(d keptDisk) uint32 {
 	if text := tag(d.Tags, tagDisk); text != "" {
 		n, err := strconv.ParseUint(text, 10, 32)
@@ -89,7 +89,7 @@ func (p *Provider) kept(ctx context.Context, api *apis, slot string) ([]keptDisk
 			case !p.belongs(v.Tags, "") || tag(v.Tags, tagKeep) == "" || slot != "" && d.slot != slot:
 			case v.State == types.VolumeStateDeleting || v.State == types.VolumeStateDeleted:
 			case a != nil && tag(v.Tags, tagDisk) == "" && awssdk.ToBool(a.DeleteOnTermination):
-				// It has the tag of a launch whose other disks are kept.
+				// Not kept: it only shares the launch's tags with disks that are.
 			default:
 				d.number = diskNumber(d)
 				all = append(all, d)
@@ -100,8 +100,8 @@ func (p *Provider) kept(ctx context.Context, api *apis, slot string) ([]keptDisk
 	return all, nil
 }
 
-// supersede sorts disks and leaves a number to one of several, if the others are from when each machine made its own: to the one
-// that a machine has, else to the newest.
+// supersede sorts disks and resolves duplicate numbers among legacy volumes. The attached volume keeps the number, or else the
+// newest.
 func supersede(all []keptDisk) {
 	slices.SortFunc(all, func(a, b keptDisk) int {
 		return cmp.Or(strings.Compare(a.slot, b.slot), cmp.Compare(a.number, b.number), cmp.Compare(len(b.holder()), len(a.holder())),
@@ -117,8 +117,8 @@ func supersede(all []keptDisk) {
 	}
 }
 
-// slotDisks returns the disks that a machine is to have, by number, as far as they exist. The id of the machine's instance is ""
-// before there is one. What another instance has is an error.
+// slotDisks returns the machine's existing kept disks by number. instance is the id of its instance, or "" before the launch. A
+// disk attached to another instance is a Held error.
 func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, instance string) (map[uint32]keptDisk, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
@@ -159,8 +159,8 @@ func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.Lau
 	return found, nil
 }
 
-// claim numbers the one disk of a slot whose machine ended by itself before its disks had numbers. Where it is not certain which
-// disk is which, a person decides: an empty one must not take the place of what may be the data.
+// claim numbers the single legacy volume of a slot whose machine ended before the volume was tagged. If the assignment is ambiguous
+// an operator must decide, so that an empty disk never takes the place of the data.
 func (p *Provider) claim(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, all []keptDisk) error {
 	var left []int
 	for i, d := range all {
@@ -186,7 +186,7 @@ func (p *Provider) claim(ctx context.Context, api *apis, r *provisionrv1.LaunchR
 		r.GetSlot(), strings.Join(ids, ", "), tagDisk, tagDisk)
 }
 
-// mark writes a disk's number on its volume.
+// mark tags a volume with its disk number.
 func (p *Provider) mark(ctx context.Context, api *apis, d keptDisk) error {
 	_, err := api.ec2.CreateTags(ctx, &ec2.CreateTagsInput{
 		Resources: []string{d.id()}, Tags: tagsOf(map[string]string{tagDisk: strconv.FormatUint(uint64(d.number), 10)}),
@@ -197,8 +197,8 @@ func (p *Provider) mark(ctx context.Context, api *apis, d keptDisk) error {
 	return nil
 }
 
-// markDisks numbers the disks of instances that were launched before disks belonged to slots, while their devices tell the
-// numbers. Of two machines of a slot, the disks of the one that stays are the slot's.
+// markDisks tags the legacy volumes of instances about to be terminated, while their device names still reveal their numbers. If a
+// slot has two machines, the disks of the surviving one take precedence.
 func (p *Provider) markDisks(ctx context.Context, ending []types.Instance) error {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -238,8 +238,7 @@ func outlives(m types.InstanceBlockDeviceMapping) bool {
 	return m.Ebs != nil && m.Ebs.DeleteOnTermination != nil && !*m.Ebs.DeleteOnTermination
 }
 
-// machinesOf returns the machines that instances are, by the instances' ids. One that is none of this cluster's, or not shown, is
-// called by its own id.
+// machinesOf maps instance ids to machine ids. An instance that is not listed or not in this cluster maps to its own id.
 func (p *Provider) machinesOf(ctx context.Context, ids []string) (map[string]string, error) {
 	machines := map[string]string{}
 	for some := range slices.Chunk(ids, filterValues) {

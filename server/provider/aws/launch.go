@@ -17,9 +17,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Launch implements provider.Provider. At AWS a first attempt is one call: its token makes it harmless to repeat. Later ones
-// look for what an earlier attempt may have made, and adopt it; so does each one at a server that may not know tokens. Disks that
-// are kept come to the instance when it runs: RunInstances takes none that exists.
+// Launch implements provider.Provider. At AWS a first attempt is a single call, made idempotent by its token. Later attempts, and
+// all attempts at a foreign server, first look for an instance to adopt. Kept disks are attached once the instance runs, because
+// RunInstances cannot attach existing volumes.
 func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (provider.Instance, error) {
 	request := launch.Request
 	id := request.GetMachineId()
@@ -70,7 +70,7 @@ func (p *Provider) run(ctx context.Context, api *apis, request *provisionrv1.Lau
 	began := time.Now()
 	out, err := api.ec2.RunInstances(ctx, input)
 	if api.foreign && untaggable(err) {
-		// Nothing was made yet. The tags of the instance are what all depends on: the others find what is left of it.
+		// Nothing was created. Only the instance's tags are essential; the others serve to find leftovers.
 		input.TagSpecifications = input.TagSpecifications[:1]
 		p.warnOnce(ctx, "the server tags instances only: volumes and interfaces that outlive them are not found")
 		out, err = api.ec2.RunInstances(ctx, input)
@@ -96,14 +96,14 @@ func (p *Provider) run(ctx context.Context, api *apis, request *provisionrv1.Lau
 	return made, nil
 }
 
-// instanceOf is instance for an answer that may lack the tags that the request had.
+// instanceOf converts an instance from a RunInstances response, which may lack the tags.
 func (p *Provider) instanceOf(i types.Instance, machineID string) provider.Instance {
 	instance := p.instance(i)
 	instance.MachineID = machineID
 	return instance
 }
 
-// untaggable reports whether a launch is refused for the kinds of resources that it has tags for.
+// untaggable reports whether a launch failed because the server cannot tag one of the resource types.
 func untaggable(err error) bool {
 	var api smithy.APIError
 	if !errors.As(err, &api) || kindOfCode(api.ErrorCode(), 0) != provider.Invalid {
@@ -134,8 +134,8 @@ func (p *Provider) launchError(ctx context.Context, doing string, err error) err
 	return provider.Errorf(provider.Invalid, "%w", classified)
 }
 
-// replayed reports whether the answer may be that of an earlier call with the same token: a new instance is pending and
-// was launched after the call began, give or take what clocks differ by.
+// replayed reports whether the answer may be that of an earlier call with the same token: a new instance is pending and was
+// launched after the call began, allowing for clock skew.
 func replayed(i types.Instance, began time.Time) bool {
 	const skew = 10 * time.Second
 	return i.State == nil || i.State.Name != types.InstanceStateNamePending || i.LaunchTime != nil && i.LaunchTime.Before(began.Add(-skew))
@@ -150,7 +150,7 @@ func (p *Provider) current(ctx context.Context, i types.Instance) (types.Instanc
 	case len(now) == 1:
 		return now[0], nil
 	}
-	// It is not shown yet, or not any more: an hour after its end.
+	// EC2 does not list the instance yet, or has dropped it an hour after termination.
 	if i.LaunchTime != nil && time.Since(*i.LaunchTime) > consistencyWindow {
 		return i, provider.Errorf(provider.Unknown, "instance %s was terminated some time ago", awssdk.ToString(i.InstanceId))
 	}
@@ -162,7 +162,7 @@ func alive(i types.Instance) bool {
 	return i.State == nil || i.State.Name != types.InstanceStateNameTerminated && i.State.Name != types.InstanceStateNameShuttingDown
 }
 
-// reason says why EC2 has ended an instance, as ": Client.VolumeLimitExceeded: Volume limit exceeded".
+// reason returns why EC2 terminated an instance, as a suffix such as ": Client.VolumeLimitExceeded: Volume limit exceeded".
 func reason(i types.Instance) string {
 	if i.StateReason == nil {
 		return ""
@@ -177,7 +177,7 @@ func reason(i types.Instance) string {
 	return ": " + text
 }
 
-// instance turns EC2's view into ours. An instance exists until it is terminated, but is of no use when shutting down.
+// instance converts an EC2 instance. One that is shutting down still exists, and counts as stopped.
 func (p *Provider) instance(i types.Instance) provider.Instance {
 	made := provider.Instance{MachineID: tag(i.Tags, tagMachine), ProviderID: awssdk.ToString(i.InstanceId), State: provider.Stopped}
 	if i.State != nil {

@@ -28,8 +28,7 @@ var (
 	assuming  = provider.Bucket{Size: 5, Rate: 5}   // far below the 600 a second of STS; once in an hour suffices
 )
 
-// published is a documented bucket, less a twentieth of its size: calls that arrive closer to each other than they were sent
-// find these tokens. The rate is what bounds many calls, and stays.
+// published returns a documented bucket with 5% less burst, as a margin for calls that arrive closer together than they were sent.
 func published(size int, rate float64) provider.Bucket {
 	return provider.Bucket{Size: size - max(1, size/20), Rate: rate}
 }
@@ -93,7 +92,7 @@ func class(ctx context.Context) string {
 	return awsmiddleware.GetServiceID(ctx) + ":" + action
 }
 
-// The waits after throttled calls: EC2 names none, but asks for exponential ones.
+// The range of the pause after a throttled call. EC2 recommends exponential backoff but gives no values.
 const (
 	firstPause = time.Second
 	lastPause  = 30 * time.Second
@@ -120,7 +119,7 @@ func (b *backoff) next(err error) time.Duration {
 	return b.current
 }
 
-// last returns the wait that the newest throttled call has asked for.
+// last returns the pause caused by the latest throttled call.
 func (b *backoff) last() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

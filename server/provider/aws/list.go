@@ -54,7 +54,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 		}
 		all = append(all, instance)
 	}
-	// What was read before it was launched is added after it was read, and what was terminated meanwhile is not.
+	// Recent launches are added after the read, so that launches and terminations during the read are accounted for.
 	all = append(all, p.recent.unseen(seen, time.Now())...)
 	if all, err = p.leftovers(ctx, all); err != nil {
 		return nil, err
@@ -111,8 +111,8 @@ func (p *Provider) describeAll(ctx context.Context, filters ...types.Filter) ([]
 	return all, nil
 }
 
-// describeIDs returns the instances with these ids that EC2 shows; that it shows none is no proof of absence. A filter takes
-// from the larger bucket of calls, and ids that are unknown are no error in it.
+// describeIDs returns the listed instances with these ids. A missing instance is not proof of absence. It uses a filter, which has
+// the larger rate limit and tolerates unknown ids.
 func (p *Provider) describeIDs(ctx context.Context, ids ...string) ([]types.Instance, error) {
 	all, err := p.describeAll(ctx, filter("instance-id", ids...))
 	return slices.DeleteFunc(all, func(i types.Instance) bool { return !slices.Contains(ids, awssdk.ToString(i.InstanceId)) }), err

@@ -26,7 +26,7 @@ type network struct {
 	cidrs   []netip.Prefix // the primary one first
 	ipv6    bool
 	subnets []subnet
-	// named says that people have named the subnets.
+	// named is true if the manifest selects the subnets.
 	named bool
 }
 
@@ -35,7 +35,7 @@ type subnet struct {
 	free      int  // addresses that are not in use
 	ipv6      bool // it has an IPv6 range
 	isDefault bool // it is the zone's default subnet
-	public    bool // it gives public addresses where a launch does not say otherwise
+	public    bool // it assigns public addresses by default
 }
 
 // EnsureNetwork implements provider.Provider. It makes nothing: the VPC and the subnets must exist.
@@ -59,7 +59,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	return spec, nil
 }
 
-// within checks that the range that a person gave is one of the VPC's.
+// within checks that cidr lies within one of the VPC's ranges.
 func within(cidr string, n network) error {
 	prefix, err := netip.ParsePrefix(cidr)
 	if err != nil {
@@ -102,7 +102,7 @@ func (p *Provider) findNetwork(ctx context.Context, n *provisionrv1.Network) (ne
 	})
 }
 
-// associated returns the further IPv4 ranges of a VPC.
+// associated returns the secondary IPv4 ranges of a VPC.
 func associated(vpc types.Vpc) []string {
 	var all []string
 	for _, a := range vpc.CidrBlockAssociationSet {
@@ -161,7 +161,8 @@ func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) 
 	return types.Vpc{}, unknownName("network", name, names)
 }
 
-// findSubnets returns the subnets of a VPC that the names choose, by id, Name or another tag, in that order; without names all.
+// findSubnets returns the subnets of a VPC that match names by id, Name or tag, in the order of names. Without names it returns
+// all.
 func (p *Provider) findSubnets(ctx context.Context, vpc string, names []string) ([]subnet, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -212,8 +213,8 @@ func (p *Provider) findSubnets(ctx context.Context, vpc string, names []string) 
 	return chosen, nil
 }
 
-// fitting returns the subnets for a placement. Where nobody has named them it is one for each zone, as further ones do not have other
-// capacity: machines with a public address are in one that gives such, the others have a way out from one that does not.
+// fitting returns the subnets for a placement. Unless the manifest selects them, it picks one per zone, since subnets of a zone
+// share its capacity. It prefers public subnets for machines with public addresses and private subnets for the others.
 func (n network) fitting(placement *provisionrv1.Placement) []subnet {
 	if n.named {
 		return n.subnets
@@ -242,7 +243,7 @@ func compare(a, b bool) int {
 	return -1
 }
 
-// unknownName is the Invalid error for a name that the account does not know, with those that a person may have meant.
+// unknownName returns the Invalid error for a name that does not exist, with suggestions.
 func unknownName(what, name string, known []string) error {
 	const most = 3
 	known = slices.DeleteFunc(slices.Clone(known), func(k string) bool { return strings.HasPrefix(k, byTag) != strings.HasPrefix(name, byTag) })

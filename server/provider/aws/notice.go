@@ -25,13 +25,13 @@ const (
 	eventsTTL = 5 * time.Minute
 )
 
-// interrupted are the status codes of spot requests whose instance is about to be taken away or is being so ("Spot request
-// status codes", EC2 User Guide).
+// interrupted returns the status codes of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User
+// Guide).
 func interrupted() []string {
 	return []string{"marked-for-termination", "marked-for-stop", "marked-for-hibernation"}
 }
 
-// disturbing are the codes of scheduled events that end or disturb an instance (InstanceStatusEvent, EC2 API Reference).
+// disturbing returns the codes of all scheduled events (InstanceStatusEvent, EC2 API Reference).
 func disturbing() []string {
 	var all []string
 	for _, code := range types.EventCode("").Values() {
@@ -40,8 +40,8 @@ func disturbing() []string {
 	return all
 }
 
-// notices keeps what EC2 has last announced. A failed look-up leaves what is known: a notice is not withdrawn by an error,
-// nor is a list incomplete for want of notices. Its zero value is ready.
+// notices caches EC2's announcements. A failed lookup keeps the previous notices and does not fail the list. The zero value is
+// ready for use.
 type notices struct {
 	mu     sync.Mutex
 	events map[string]*provisionrv1.Notice // by instance id
@@ -50,7 +50,7 @@ type notices struct {
 	silent bool                            // the last look-up failed, and was logged
 }
 
-// put sets the notices of the listed instances: two calls for all of them, at most. Spot maps spot requests to instances.
+// put sets the notices of the listed instances, using at most two lookups. spot maps spot request ids to instance ids.
 func (n *notices) put(ctx context.Context, p *Provider, all []provider.Instance, spot map[string]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -59,7 +59,7 @@ func (n *notices) put(ctx context.Context, p *Provider, all []provider.Instance,
 		var events map[string]*provisionrv1.Notice
 		events, err = p.scheduledEvents(ctx)
 		if p.lacks(ctx, err, "maintenance is not noticed") {
-			err = nil // and is not asked for at each list
+			err = nil // cache the empty result
 		}
 		if err == nil {
 			n.events, n.read = events, time.Now()
@@ -87,7 +87,7 @@ func (n *notices) put(ctx context.Context, p *Provider, all []provider.Instance,
 	for i := range all {
 		all[i].Notice = n.events[all[i].ProviderID]
 		if notice := byInstance[all[i].ProviderID]; notice != nil {
-			all[i].Notice = notice // it is sooner
+			all[i].Notice = notice // an interruption comes before any maintenance
 		}
 	}
 }
@@ -151,7 +151,7 @@ func firstEvent(events []types.InstanceStatusEvent) *provisionrv1.Notice {
 	for i, e := range events {
 		description := awssdk.ToString(e.Description)
 		if strings.HasPrefix(description, "[Completed]") || strings.HasPrefix(description, "[Canceled]") {
-			continue // they are shown for a week after
+			continue // EC2 lists past events for a week
 		}
 		if first == nil || e.NotBefore != nil && (first.NotBefore == nil || e.NotBefore.Before(*first.NotBefore)) {
 			first = &events[i]

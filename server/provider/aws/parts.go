@@ -13,18 +13,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// A security group takes 60 rules, unless the account's quota is raised. A pool that has more of them has further groups, and its machines
-// are in all of them. Rules of other pools name the first one alone.
+// A security group holds 60 rules by default. A pool with more rules gets overflow groups, and its machines join all of them. Rules
+// of other pools refer only to the primary group.
 
 const (
-	// tagMore names the pool of a further group; the first one has tagPool.
+	// tagMore names the pool of an overflow group. The primary group has tagPool instead.
 	tagMore = "provisionr-pool-more"
 	// groupsLimit is how many groups an interface may be in, and rulesLimit how many rules they may have together, whatever quota the
 	// account has ("Amazon VPC quotas", Amazon VPC User Guide).
 	groupsLimit, rulesLimit = 5, 1000
 )
 
-// partsOf returns a pool's further groups in order.
+// partsOf returns a pool's overflow groups in order.
 func partsOf(all []types.SecurityGroup, pool string) []types.SecurityGroup {
 	parts := slices.DeleteFunc(slices.Clone(all), func(g types.SecurityGroup) bool { return tag(g.Tags, tagMore) != pool })
 	slices.SortFunc(parts, func(a, b types.SecurityGroup) int {
@@ -33,7 +33,7 @@ func partsOf(all []types.SecurityGroup, pool string) []types.SecurityGroup {
 	return parts
 }
 
-// spread adds rules where there is room: in the first group, then in further ones, which are made if need be.
+// spread adds rules to the primary group and then to overflow groups, which it creates as needed.
 func (p *Provider) spread(ctx context.Context, n network, f provider.Firewall, first types.SecurityGroup, parts []types.SecurityGroup, rules []rule) ([]types.SecurityGroup, error) {
 	rest, err := p.fill(ctx, awssdk.ToString(first.GroupId), rules)
 	for i := 0; err == nil && len(rest) > 0; i++ {
@@ -53,7 +53,7 @@ func (p *Provider) spread(ctx context.Context, n network, f provider.Firewall, f
 	return parts, err
 }
 
-// fill adds to a group what it has room for, and returns the rest. How much that is, no call tells.
+// fill adds as many rules as fit in a group and returns the rest. It bisects, because the API does not report the quota.
 func (p *Provider) fill(ctx context.Context, group string, rules []rule) (rest []rule, err error) {
 	if len(rules) == 0 {
 		return nil, nil
@@ -72,7 +72,7 @@ func (p *Provider) fill(ctx context.Context, group string, rules []rule) (rest [
 	return p.fill(ctx, group, second)
 }
 
-// join has all machines of a pool in its further groups, those too that were launched before there were any.
+// join adds all machines of a pool to its overflow groups, including machines launched before the groups existed.
 func (p *Provider) join(ctx context.Context, first types.SecurityGroup, parts []types.SecurityGroup) error {
 	if len(parts) == 0 {
 		return nil
@@ -108,7 +108,7 @@ func (p *Provider) join(ctx context.Context, first types.SecurityGroup, parts []
 	return nil
 }
 
-// room says what many rules come to, or that no account has room for them.
+// room returns plan warnings if the rules need several groups or a higher quota, and an error if they exceed EC2's hard limit.
 func room(rules []provider.FirewallRule) (lines []string, err error) {
 	count := map[string]int{}
 	for _, r := range rules {

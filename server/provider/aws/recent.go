@@ -13,11 +13,10 @@ import (
 // ("Eventual consistency in the Amazon EC2 API": "a couple of seconds" up to minutes).
 const consistencyWindow = 2 * time.Minute
 
-// recentLimit bounds what is remembered: at two launches a second, a window has some hundreds.
+// recentLimit bounds the remembered launches. At two launches a second, a window holds a few hundred.
 const recentLimit = 10000
 
-// recent remembers what this process has launched and terminated lately, so that a read that lags does not deny it. Its
-// zero value is ready.
+// recent remembers this process's recent launches, to compensate for stale reads. The zero value is ready for use.
 type recent struct {
 	mu   sync.Mutex
 	made map[string]launched // by the instance's id
@@ -40,7 +39,7 @@ func (r *recent) launched(i provider.Instance, now time.Time) {
 		}
 	}
 	if before, ok := r.made[i.ProviderID]; ok {
-		i, now = before.Instance, before.at // a repeated launch does not make it younger
+		i, now = before.Instance, before.at // a repeated launch keeps the original time
 	}
 	if len(r.made) < recentLimit {
 		r.made[i.ProviderID] = launched{i, now}
@@ -54,7 +53,7 @@ func (r *recent) ended(providerID string) {
 	delete(r.made, providerID)
 }
 
-// unseen returns the remembered instances that seen does not have, by id.
+// unseen returns the remembered instances that are not in seen, sorted by id.
 func (r *recent) unseen(seen map[string]bool, now time.Time) []provider.Instance {
 	r.mu.Lock()
 	defer r.mu.Unlock()

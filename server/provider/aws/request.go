@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// defaultVolume is the type of disks that name none but want something that the image's or EC2's default may not have.
+// defaultVolume is the default type of data disks, and of root disks that set IOPS or throughput.
 const defaultVolume = types.VolumeTypeGp3
 
 // token is the ClientToken of a launch attempt, at most 64 characters.
@@ -58,7 +58,7 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 		BlockDeviceMappings: devices,
 		NetworkInterfaces:   []types.InstanceNetworkInterfaceSpecification{networkInterface(r)},
 		TagSpecifications:   tagSpecifications(r, tags),
-		// Version 2 of the metadata service answers nobody but the instance itself, unless the pool says so: not what it forwards requests for.
+		// With IMDSv2 and the default hop limit of 1, only the instance itself can read its metadata; forwarded requests cannot.
 		MetadataOptions: &types.InstanceMetadataOptionsRequest{
 			HttpEndpoint: types.InstanceMetadataEndpointStateEnabled, HttpTokens: types.HttpTokensStateRequired, HttpPutResponseHopLimit: awssdk.Int32(int32(max(1, placement.GetMetadataHops()))),
 		},
@@ -92,14 +92,13 @@ func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstances
 	return input, nil
 }
 
-// networkInterface is the machine's only one. It says explicitly whether it has a public address: the subnet's own default
-// is not what the pool says.
+// networkInterface returns the machine's only interface. It always sets AssociatePublicIpAddress, to override the subnet's default.
 func networkInterface(r *provisionrv1.LaunchRequest) types.InstanceNetworkInterfaceSpecification {
 	n := types.InstanceNetworkInterfaceSpecification{
 		DeviceIndex:              awssdk.Int32(0),
 		DeleteOnTermination:      awssdk.Bool(true),
 		AssociatePublicIpAddress: awssdk.Bool(r.GetPlacement().GetPublicAddress()),
-		Groups:                   r.GetChoice().GetGroups(), // none: the network's default group, which lets in its own members only
+		Groups:                   r.GetChoice().GetGroups(), // if empty, EC2 uses the default group, which admits only its members
 	}
 	if subnet := r.GetChoice().GetSubnet(); subnet != "" {
 		n.SubnetId = awssdk.String(subnet)
@@ -139,8 +138,7 @@ func keeps(r *provisionrv1.LaunchRequest) bool {
 	return r.GetHardware().GetRootDisk().GetKeep()
 }
 
-// slotKeeps reports whether the disk with an index is its slot's, and so not made with the instance. In requests from before there
-// were such disks none is.
+// slotKeeps reports whether disk i belongs to the slot and so is created separately. This is never the case in legacy requests.
 func slotKeeps(r *provisionrv1.LaunchRequest, i int) bool {
 	return slices.Contains(r.GetKeptDisks(), uint32(i+1))
 }
@@ -179,7 +177,7 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 	return all, nil
 }
 
-// dataVolume is the volume of a further disk.
+// dataVolume returns the volume of a data disk.
 func dataVolume(d *provisionrv1.Disk) *types.EbsBlockDevice {
 	volume := ebs(d)
 	volume.VolumeSize = awssdk.Int32(int32(d.GetSizeGib()))
@@ -211,8 +209,8 @@ func ebs(d *provisionrv1.Disk) *types.EbsBlockDevice {
 	return volume
 }
 
-// deviceName of a further disk: /dev/sdf to /dev/sdp are what EC2 recommends, and /dev/xvdba to /dev/xvdbz are free as well
-// ("Device names for volumes on Amazon EC2 instances", EC2 User Guide).
+// deviceName returns the device of a data disk: /dev/sdf to /dev/sdp are what EC2 recommends, and /dev/xvdba to /dev/xvdbz are free
+// as well ("Device names for volumes on Amazon EC2 instances", EC2 User Guide).
 func deviceName(i int) string {
 	const recommended = 'p' - 'f' + 1
 	if i < recommended {

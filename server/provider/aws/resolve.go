@@ -34,7 +34,7 @@ type place struct {
 	zone, subnet string
 }
 
-// Resolve implements provider.Provider. EC2's API does not tell the quota of virtual processors: a launch finds out.
+// Resolve implements provider.Provider. EC2's API does not report the vCPU quota, so only a launch detects that it is exceeded.
 func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err := p.checkRegion(ctx); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 		return nil, err
 	}
 	img, err := p.findImage(ctx, wish.GetOs(), wish.GetImage(), goarch)
-	if provider.KindOf(err) == provider.NotFound { // the parameter that the wish names
+	if provider.KindOf(err) == provider.NotFound { // image.parameter does not exist
 		return nil, provider.Errorf(provider.Invalid, "%w", err)
 	}
 	if err != nil {
@@ -54,7 +54,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	root := max(hardware.GetDiskGib(), hardware.GetRootDisk().GetSizeGib(), img.rootGiB)
 	if api, err := p.api(ctx); err != nil {
 		return nil, err
-	} else if !api.foreign { // others have volumes of their own
+	} else if !api.foreign { // foreign servers have different volume limits
 		if err := checkVolumes(hardware, root); err != nil {
 			return nil, err
 		}
@@ -110,13 +110,12 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	return offer, nil
 }
 
-// choicesOf lists the ways to launch: types in order, for each the places in order; first as spot, if that is wanted, then,
-// if it may fall back, on demand.
+// choicesOf returns the launch choices, ordered by type and then by place. Spot choices come before their on-demand fallbacks.
 //
 // Without any offerings, every type counts as offered everywhere.
 func choicesOf(base *provisionrv1.Choice, all []machineType, places []place, offered map[string]map[string]bool, wish *provisionrv1.Wish) []*provisionrv1.Choice {
 	var choices []*provisionrv1.Choice
-	// What falls back has its share, however much there is as spot.
+	// Reserve half of the choices for the on-demand fallback.
 	limit := choiceLimit
 	if wish.GetSpot().GetFallback() {
 		limit /= 2
@@ -152,7 +151,7 @@ func choicesOf(base *provisionrv1.Choice, all []machineType, places []place, off
 	return choices
 }
 
-// offeredNowhere says why there is no choice.
+// offeredNowhere returns the error for types that none of the zones offers.
 func (p *Provider) offeredNowhere(all []machineType, places []place, offered map[string]map[string]bool) error {
 	var names, zones, has []string
 	for _, t := range all {
@@ -217,7 +216,7 @@ func (p *Provider) places(ctx context.Context, n network, placement *provisionrv
 	return places, warnings, nil
 }
 
-// unknownZone tells a zone that the region does not have from one in which the network has no subnet.
+// unknownZone returns the error for a zone that does not exist, or in which the network has no subnet.
 func (p *Provider) unknownZone(ctx context.Context, n network, zone string, known []string) error {
 	offered, err := p.offerings(ctx)
 	if err != nil {
@@ -229,7 +228,7 @@ func (p *Provider) unknownZone(ctx context.Context, n network, zone string, know
 	return unknownName("zone", zone, append(slices.Sorted(maps.Keys(offered)), known...))
 }
 
-// checkNames checks that what the placement names exists. What cannot be looked up is a warning: the launch finds out.
+// checkNames checks that the placement's key pair and placement group exist. A failed lookup is only a warning.
 func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Placement) (warnings []string, err error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -310,7 +309,7 @@ func (p *Provider) checkRegion(ctx context.Context) error {
 		}
 		var lookup *net.DNSError
 		if errors.As(err, &lookup) && lookup.IsNotFound && p.config.Spec.GetEc2().GetUrl() == "" {
-			// A region that does not exist has no endpoint to ask for those that do.
+			// A nonexistent region has no endpoint that could list the valid ones.
 			return false, unknownName("aws region", region, knownRegions())
 		}
 		if err != nil {

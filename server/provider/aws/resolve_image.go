@@ -20,7 +20,7 @@ import (
 // debianOwner is the account that Debian publishes its images from (wiki.debian.org, Cloud/AmazonEC2Image).
 const debianOwner = "136693071363"
 
-// usualRootDevice is that of Debian's images, for those that do not name theirs.
+// usualRootDevice is the root device of Debian's images, assumed for images that specify none.
 const usualRootDevice = "/dev/xvda"
 
 // image is an AMI that machines can boot from.
@@ -30,7 +30,7 @@ type image struct {
 	rootGiB    uint32 // the least size of the root disk
 }
 
-// ec2Architecture of a GOARCH, which is also what a wish without one means.
+// ec2Architecture converts a GOARCH value. The default is x86_64.
 func ec2Architecture(goarch string) types.ArchitectureValues {
 	if goarch == "arm64" {
 		return types.ArchitectureValuesArm64
@@ -38,8 +38,7 @@ func ec2Architecture(goarch string) types.ArchitectureValues {
 	return types.ArchitectureValuesX8664
 }
 
-// findImage finds the one image that a wish means: by id, by parameter, the newest by name and owner, or the operating
-// system's own.
+// findImage selects an image by id, by parameter, by name and owner, or else by operating system.
 func (p *Provider) findImage(ctx context.Context, os *provisionrv1.OperatingSystem, w *provisionrv1.Image, goarch string) (image, error) {
 	if w.GetFamily() != "" || w.GetUrl() != "" {
 		return image{}, provider.Errorf(provider.Invalid, "provider aws chooses images by id, by name and owner or by parameter, not by family or url")
@@ -58,7 +57,7 @@ func (p *Provider) findImage(ctx context.Context, os *provisionrv1.OperatingSyst
 	})
 }
 
-// defaultImage is Debian's own: by the parameter that it keeps current, or else by its name.
+// defaultImage finds Debian's official image by its public parameter, or else by name.
 func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingSystem, goarch string) (image, error) {
 	if os.GetDistribution() != "debian" {
 		return image{}, provider.Errorf(provider.Invalid, "provider aws has no image of %s of its own: choose one", os.GetDistribution())
@@ -76,15 +75,15 @@ func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingS
 	name := "debian-" + os.GetRelease() + "-" + goarch + "-*"
 	found, err := p.newestImage(ctx, debianOwner, name, goarch)
 	if provider.KindOf(err) == provider.Invalid && api.foreign {
-		// At AWS anybody may publish an image of that name; such a server's images are its operator's own.
+		// Unsafe at AWS, where anybody may publish an image of that name. A foreign server has only its operator's images.
 		p.warnOnce(ctx, "debian's account has no image here: any owner's will do", "name", name)
 		return p.newestImage(ctx, anyOwner, name, goarch)
 	}
 	return found, err
 }
 
-// imageByParameter reads the id of an image from a public parameter. One that does not exist is NotFound, as all are where
-// there is no Parameter Store.
+// imageByParameter reads the id of an image from a public parameter. It returns NotFound if the parameter or the Parameter Store is
+// missing.
 func (p *Provider) imageByParameter(ctx context.Context, name, goarch string) (image, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -128,7 +127,7 @@ func (p *Provider) imageByID(ctx context.Context, id, goarch string) (image, err
 	return imageOf(out.Images[at]), nil
 }
 
-// unfit says why machines cannot boot from an image, "" if they can. What a server leaves unsaid is no reason.
+// unfit returns why machines cannot boot from an image, or "". It ignores attributes that the server omits.
 func unfit(i types.Image, goarch string) string {
 	switch {
 	case i.State != "" && i.State != types.ImageStateAvailable:
@@ -145,7 +144,7 @@ func unfit(i types.Image, goarch string) string {
 	return ""
 }
 
-// anyOwner has newestImage take images of all owners.
+// anyOwner makes newestImage accept images of any owner.
 const anyOwner = "*"
 
 // newestImage returns the newest image of that name, in which * stands for any characters, and owner.

@@ -19,16 +19,16 @@ const (
 	typePage = 100
 	// typesChosen is how many types are offered where the wish names none.
 	typesChosen = 3
-	// leastMemoryMiB is what a machine without a wish for memory has at least.
+	// leastMemoryMiB is the minimum memory if the pool specifies none.
 	leastMemoryMiB = 1024
-	// smallCpus is up to how many processors a machine counts as small: those wait for work most of the time.
+	// smallCpus is the most processors for which a machine is assumed to be mostly idle.
 	smallCpus = 2
-	// About the price of a processor, and of all that comes with a GiB of a burstable type, in that of a GiB of memory: so it follows from
-	// the on-demand prices of c5, m5, r5 and t3a, and just so from those of c6g, m6g, r6g and t4g (aws.amazon.com/ec2/pricing/on-demand).
+	// The approximate price of a processor, and of a burstable type per GiB, relative to one GiB of memory. Derived from the on-demand
+	// prices of c5, m5, r5 and t3a, and likewise of c6g, m6g, r6g and t4g (aws.amazon.com/ec2/pricing/on-demand).
 	cpuPrice, burstablePrice = 9, 2.5
 )
 
-// machineType is an instance type, as far as a choice depends on it.
+// machineType holds the attributes of an instance type that affect the choice.
 type machineType struct {
 	name          string
 	cpus, memory  uint32 // memory in MiB
@@ -36,13 +36,13 @@ type machineType struct {
 	current       bool
 	spot, demand  bool
 	ebs, hvm      bool
-	special       bool // bare metal or with accelerators: dear; or of the old hypervisor
-	storage       bool // it has disks of its own, which it is paid for
+	special       bool // never chosen by default: bare metal, accelerators or the old hypervisor
+	storage       bool // it has instance storage, which costs extra
 	burstable     bool
 	ipv6          bool
 }
 
-// price compares types by their size: EC2's API does not tell prices.
+// price estimates a type's relative price from its size, because EC2's API has no prices.
 func (t machineType) price() float64 {
 	memory := float64(t.memory) / 1024
 	if t.burstable {
@@ -111,8 +111,8 @@ func suits(t machineType, h *provisionrv1.Hardware, goarch string) error {
 	return nil
 }
 
-// leastTypes returns the types of the current generation that look cheapest and have what is wanted. Who wants more than a few processors
-// wants to use them, which burstable types are not for.
+// leastTypes returns the suitable current-generation types with the lowest estimated price. Above smallCpus, burstable types rank
+// last, because such machines are expected to be busy.
 func leastTypes(all []machineType, h *provisionrv1.Hardware, goarch string, spot bool) []machineType {
 	memory := cmp.Or(h.GetMemoryMib(), leastMemoryMiB)
 	var fit []machineType
@@ -154,7 +154,7 @@ func (p *Provider) types(ctx context.Context) ([]machineType, error) {
 	})
 }
 
-// typeOf reads a type. EC2 says all of it; what another server leaves unsaid is no reason against a type.
+// typeOf converts an instance type. Attributes that a foreign server omits do not disqualify it.
 func typeOf(t types.InstanceTypeInfo) machineType {
 	m := machineType{
 		name: string(t.InstanceType), current: t.CurrentGeneration == nil || *t.CurrentGeneration, burstable: awssdk.ToBool(t.BurstablePerformanceSupported),
@@ -166,7 +166,7 @@ func typeOf(t types.InstanceTypeInfo) machineType {
 		storage: awssdk.ToBool(t.InstanceStorageSupported),
 		ipv6:    t.NetworkInfo == nil || awssdk.ToBool(t.NetworkInfo.Ipv6Supported),
 	}
-	// Apple's hardware is let by the day on dedicated hosts only.
+	// Mac instances are billed by the day and need dedicated hosts.
 	m.special = m.special || strings.HasPrefix(m.name, "mac") || t.Hypervisor == types.InstanceTypeHypervisorXen
 	if t.VCpuInfo != nil {
 		m.cpus = uint32(max(0, awssdk.ToInt32(t.VCpuInfo.DefaultVCpus)))
@@ -180,10 +180,10 @@ func typeOf(t types.InstanceTypeInfo) machineType {
 	return m
 }
 
-// has reports whether a list names the value, or nothing at all.
+// has reports whether the list is empty or contains the value.
 func has[T comparable](all []T, value T) bool { return len(all) == 0 || slices.Contains(all, value) }
 
-// offerings returns the zones of the region and the types that each of them has, nothing where the server does not tell.
+// offerings returns the types offered in each zone, or nil if the server does not report them.
 func (p *Provider) offerings(ctx context.Context) (map[string]map[string]bool, error) {
 	return cached(ctx, &p.cache, "offerings", slowly, func(ctx context.Context) (map[string]map[string]bool, error) {
 		api, err := p.api(ctx)

@@ -13,14 +13,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// rule is one ingress rule of a security group with one source, in the form in which EC2 gives it back: it can be compared.
+// rule is a comparable security group rule with a single source, normalized as EC2 returns it.
 type rule struct {
 	protocol string // tcp, udp, icmp, icmpv6 or -1 for all
 	from, to int32  // ports; -1 for none or all types of ICMP
 	cidr     string
 	group    string // id of the source group
-	owner    string // account of the source group, where that is another one
-	list     string // id of the source prefix list, which only others add
+	owner    string // account of the source group, if it is not ours
+	list     string // id of the source prefix list; only in rules added by hand
 }
 
 // noPort stands for all types of ICMP and for all ports of all protocols.
@@ -110,7 +110,7 @@ func canonical(cidr string) string {
 	return cidr
 }
 
-// permission is the rule as a call takes it.
+// permission converts the rule to its API form.
 func (r rule) permission() types.IpPermission {
 	p := types.IpPermission{IpProtocol: awssdk.String(r.protocol)}
 	if r.protocol != "-1" {
@@ -142,7 +142,7 @@ func permissions(rules []rule) []types.IpPermission {
 	return all
 }
 
-// diff returns what must be added to have, and what removed from it, to make it want; each in a fixed order.
+// diff returns the rules to add and remove to turn have into want, sorted.
 func diff(have, want []rule) (add, remove []rule) {
 	had, wanted := set(have), set(want)
 	for r := range wanted {
@@ -173,7 +173,7 @@ func compareRules(a, b rule) int {
 		cmp.Compare(a.group, b.group), cmp.Compare(a.owner, b.owner), cmp.Compare(a.list, b.list))
 }
 
-// describe is the rule for people, as provider.FirewallRule writes it; pools has the pools of group ids.
+// describe formats the rule like provider.FirewallRule. pools maps group ids to pool names.
 func (r rule) describe(pools map[string]string) string {
 	out := provider.FirewallRule{Protocol: r.protocol}
 	switch r.protocol {
@@ -199,7 +199,7 @@ func (r rule) describe(pools map[string]string) string {
 	return text[:len(text)-len("pool ?")] + source
 }
 
-// inverted turns a map round.
+// inverted swaps keys and values.
 func inverted(m map[string]string) map[string]string {
 	out := make(map[string]string, len(m))
 	for _, key := range slices.Sorted(maps.Keys(m)) {

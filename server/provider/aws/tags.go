@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The tags of everything that is made.
+// The tags of the resources that the provider creates.
 const (
 	tagPrefix  = "provisionr-"
 	tagCluster = "provisionr-cluster"
@@ -20,8 +20,8 @@ const (
 	tagMachine = "provisionr-machine"
 	tagSlot    = "provisionr-slot"
 	tagName    = "Name"
-	// tagKeep is on the volumes that outlive their machine. The tags of a launch go to all of its volumes, but those that are
-	// not to be kept are deleted with the instance: what is left of them is what was to be kept.
+	// tagKeep marks volumes that outlive their machine. RunInstances gives all volumes the same tags, so the others carry it too until
+	// they are deleted with the instance.
 	tagKeep = "provisionr-keep"
 	// tagDisk is the number in hardware.disks of a volume that belongs to its slot.
 	tagDisk = "provisionr-disk"
@@ -30,7 +30,7 @@ const (
 // tagLimit is how many tags a resource may have ("Tag your Amazon EC2 resources", EC2 User Guide).
 const tagLimit = 50
 
-// machineTags are the tags of a machine's resources: the pool's labels, over which ours win, in the order of their keys.
+// machineTags returns the tags of a machine's resources, sorted by key. Provisionr's tags override the pool's labels.
 func machineTags(r *provisionrv1.LaunchRequest) []types.Tag {
 	all := allowed(r.GetLabels())
 	all[tagCluster], all[tagPool], all[tagMachine] = r.GetClusterId(), r.GetPool(), r.GetMachineId()
@@ -38,7 +38,7 @@ func machineTags(r *provisionrv1.LaunchRequest) []types.Tag {
 	return tagsOf(all)
 }
 
-// allowed are the labels that can be tags: AWS keeps some for itself.
+// allowed returns the labels without those that have AWS's reserved prefix.
 func allowed(labels map[string]string) map[string]string {
 	all := map[string]string{}
 	for key, value := range labels {
@@ -62,10 +62,10 @@ func (p *Provider) partTags(pool string, n int, labels map[string]string) map[st
 	return all
 }
 
-// byTag begins a name that stands for all with a tag, as tag:KEY=VALUE.
+// byTag is the prefix of a tag selector, as in tag:KEY=VALUE.
 const byTag = "tag:"
 
-// called is what manifests may name something by: its id, its tag Name, and any of its tags.
+// called returns the names by which a manifest may select a resource: its id, its Name tag, and a selector for each tag.
 func called(id string, tags []types.Tag) []string {
 	names := []string{id}
 	if name := tag(tags, tagName); name != "" {
@@ -77,7 +77,7 @@ func called(id string, tags []types.Tag) []string {
 	return names
 }
 
-// diskTags are the tags of a disk that belongs to its slot: the machine's, without the machine.
+// diskTags returns the tags of a kept disk, which identify the slot and not the machine.
 func diskTags(r *provisionrv1.LaunchRequest, n uint32) []types.Tag {
 	all := map[string]string{tagKeep: "true", tagDisk: strconv.FormatUint(uint64(n), 10)}
 	for _, t := range machineTags(r) {
@@ -110,16 +110,16 @@ func filter(name string, values ...string) types.Filter {
 	return types.Filter{Name: awssdk.String(name), Values: values}
 }
 
-// own filters for what belongs to this cluster.
+// own returns the filter for this cluster's resources.
 func (p *Provider) own() types.Filter { return filter("tag:"+tagCluster, p.config.ClusterID) }
 
-// belongs reports whether tags are those of this cluster, and of a machine unless that is "". Filters ask for the same, but
-// what would be changed or deleted must not hang on a server's heeding them.
+// belongs reports whether the tags match this cluster and, unless machineID is "", that machine. It repeats the filters' check, so
+// that a server that ignores filters cannot cause a wrong change or deletion.
 func (p *Provider) belongs(tags []types.Tag, machineID string) bool {
 	return tag(tags, tagCluster) == p.config.ClusterID && (machineID == "" || tag(tags, tagMachine) == machineID)
 }
 
-// escaped is a value of a filter that stands for itself: EC2 reads * and ? as wildcards.
+// escaped escapes the wildcards * and ? in a filter value.
 func escaped(value string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`).Replace(value)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Terminate implements provider.Provider. What is attached to an instance goes with it; what is left of a machine whose
-// instances are gone is deleted here.
+// Terminate implements provider.Provider. EC2 deletes attached resources with the instance. Leftovers are deleted by a call that
+// finds no live instance.
 func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) error {
 	if machineID == "" {
 		return provider.Errorf(provider.Invalid, "cannot terminate: no machine is named")
@@ -25,7 +25,7 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 	}
 	known := slices.ContainsFunc(found, func(i types.Instance) bool { return awssdk.ToString(i.InstanceId) == providerID })
 	if strings.HasPrefix(providerID, "i-") && !known {
-		// Reads lag: by its id it may be found all the same. The tags decide, for the id may be another cluster's.
+		// The tag search may be stale, so also look up the id. Check the tags, because the id may belong to another cluster.
 		more, err := p.describeIDs(ctx, providerID)
 		if err != nil {
 			return err
@@ -36,7 +36,7 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 			}
 		}
 	}
-	// What this process has launched is ours, shown or not.
+	// Include recent launches that EC2 does not list yet.
 	ids := p.recent.of(machineID, time.Now())
 	for _, i := range found {
 		id := awssdk.ToString(i.InstanceId)
@@ -91,7 +91,7 @@ func (p *Provider) terminate(ctx context.Context, machineID string, ids []string
 	_, err = api.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: ids})
 	err = p.classify(ctx, "terminate machine "+machineID, err)
 	if provider.KindOf(err) == provider.NotFound {
-		// One that is not seen everywhere yet, or any more: nothing was terminated.
+		// EC2 does not see one of the ids, and so has terminated none of them.
 		return provider.Errorf(provider.Unknown, "%w", err)
 	}
 	if err != nil {
@@ -153,7 +153,7 @@ func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover
 	return all, nil
 }
 
-// deleteLeftovers deletes what is left of a machine without an instance. What is gone already is no error.
+// deleteLeftovers deletes a machine's unattached volumes and interfaces, ignoring those that are already gone.
 func (p *Provider) deleteLeftovers(ctx context.Context, machineID string) error {
 	left, err := p.unattached(ctx, machineID)
 	if err != nil || len(left) == 0 {

@@ -10,18 +10,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// between is a range with its ends; zero where there is nothing to choose.
+// between is an inclusive range. The zero value means that the setting is not supported.
 type between struct{ least, most uint32 }
 
 func (b between) has(n uint32) bool { return b.least <= n && n <= b.most }
 
-// volumeRule is what a type of volumes can be (EbsBlockDevice, Amazon EC2 API Reference; "Amazon EBS volume types", Amazon EBS User
-// Guide).
+// volumeRule holds the limits of a volume type (EbsBlockDevice, Amazon EC2 API Reference; "Amazon EBS volume types", Amazon EBS
+// User Guide).
 type volumeRule struct {
 	gib, iops, throughput between
 	// perGiB is the most IOPS for each GiB.
 	perGiB uint32
-	// required says that a volume must name its IOPS, data that machines do not boot from it.
+	// required means that IOPS must be specified; data means that the type is not bootable.
 	required, data bool
 }
 
@@ -55,7 +55,7 @@ func checkVolumes(h *provisionrv1.Hardware, rootGiB uint32) error {
 func checkVolume(field string, d *provisionrv1.Disk, gib uint32, root bool) error {
 	kind := ebs(d).VolumeType
 	if kind == "" && root {
-		return nil // the image's own
+		return nil // the image determines the type
 	}
 	kind = cmp.Or(kind, defaultVolume)
 	rule, known := volumeRules()[kind]

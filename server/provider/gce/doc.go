@@ -1,28 +1,26 @@
 // Package gce is the provider of Google Compute Engine: one region of one project, through the vendor's own client library.
 //
-// Idempotency. A launch is instances.insert with a request id made from cluster, machine id and attempt, and with a name
-// made from the machine id. The request id makes the API replay the first request's operation, its failure too; the name is refused a
-// second time within a zone even where the API has forgotten the request id. The outcome is that of the operation, which is waited for:
-// stock-outs and quotas show in it only. NoCapacity, QuotaExceeded and Invalid are returned only after a lookup has found no such
-// instance.
+// Idempotency. A launch is instances.insert with a request id made from cluster, machine id and attempt, and with a name made from
+// the machine id. The request id makes the API replay the first request's operation, its failure too; the name is refused a second
+// time within a zone even where the API has forgotten the request id. Launch waits for the operation, since stock-outs and quota
+// errors appear only there. NoCapacity, QuotaExceeded and Invalid are returned only after a lookup has found no such instance.
 //
 // instances.bulkInsert is not used. Its instances share their metadata: perInstanceProperties has a host name only
 // (discovery document, schema BulkInsertInstanceResourcePerInstanceProperties), and each machine's user-data holds its own
 // one-time token.
 //
-// Ownership. Instances and disks carry our labels, and what lacks the cluster's is never changed or deleted: that is checked
-// here and not left to the API's filters. A disk that its instance shall leave behind carries no machine label.
+// Ownership. Instances and disks carry our labels, and resources without the cluster's label are never changed or deleted. This is
+// checked here, not left to the API's filters. Kept disks have no machine label.
 //
-// Firewall groups are network tags. A pool's machines carry its tag; firewall rules that target this tag alone are the
-// group, whoever made them: one for each source at priority 1000, and two at 1001 that deny all else, since networks may
-// come with rules that allow (as default-allow-ssh). Rules have no labels: their descriptions say cluster, region and pool.
-// Rules that a person made at priority 1000 or above for other targets, or for all, still count: they are that person's own.
+// Firewall groups are network tags. A pool's machines carry its tag; firewall rules that target this tag alone form the group,
+// including any added by hand. There is one for each source at priority 1000, and two at 1001 that deny all else, since networks
+// may come with allow rules (such as default-allow-ssh). Rules have no labels: their descriptions record cluster, region and pool.
+// Users' rules for other targets or for all instances are left alone, and still apply if they take precedence over the deny rules.
 //
-// Absence. Lists that name unreachable zones of the region or carry any warning but an empty page are errors. After an uncertain launch
-// lists are not trusted: names are looked up in every zone.
+// Absence. Lists that name unreachable zones of the region or carry any warning other than an empty page are errors. After an
+// uncertain launch lists are not trusted: names are looked up in every zone.
 //
-// Every call waits for the limiter in a RoundTripper of its own, below which are only the credentials. Nothing is retried
-// here but waiting for an operation.
+// Every call waits for the limiter in a RoundTripper that wraps the credentials. Only the wait for an operation is retried.
 //
 // The endpoint may be another server that implements only part of the API. Each fallback is logged once: operations are polled if
 // waiting is unsupported, zones are listed one by one without aggregated lists, firewall rules are recreated if they cannot be patched,

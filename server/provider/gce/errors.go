@@ -16,12 +16,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// throttledFor is how long to hold calls back where the answer does not say. The quota is filled up every minute
-// (https://cloud.google.com/compute/docs/api-rate-limits); asking in between costs little.
+// throttledFor is the pause after a rate-limit error without Retry-After. Quotas refill every minute
+// (https://cloud.google.com/compute/docs/api-rate-limits), but an earlier retry is cheap.
 const throttledFor = 5 * time.Second
 
-// failed turns an error of the client library into one of a kind. What does not say for sure that nothing was done is
-// Unknown.
+// failed converts a client library error to a provider error. The kind is Unknown unless the call certainly had no effect.
 func (p *Provider) failed(verb string, err error) error {
 	var own *provider.Error
 	var answered *googleapi.Error
@@ -41,15 +40,14 @@ func (p *Provider) failed(verb string, err error) error {
 	case errors.As(err, &token):
 		return credentialsError()
 	}
-	// The URL is long and says nothing that the verb does not.
+	// Drop the URL, which is long and adds nothing to the verb.
 	if errors.As(err, &located) {
 		err = located.Err
 	}
 	return provider.Errorf(provider.Unknown, "gce: cannot %s: %w", verb, err)
 }
 
-// refused reads an answer that is an error
-// (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-reference).
+// refused classifies an error response (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-reference).
 func (p *Provider) refused(verb string, e *googleapi.Error) error {
 	reason := reasonOf(e)
 	message := public(e.Message)
@@ -86,7 +84,7 @@ func reasonOf(e *googleapi.Error) string {
 	return e.Errors[0].Reason
 }
 
-// public is a message without what it quotes of an instance's metadata, where the user-data has a token.
+// public removes quoted instance metadata from a message, because the user-data contains a token.
 func public(message string) string {
 	before, _, quotes := strings.Cut(message, "resource.metadata")
 	if !quotes {
@@ -104,8 +102,8 @@ func conflict(err error) bool {
 	return errors.As(err, &e) && e.Code == http.StatusConflict
 }
 
-// lacks reports whether err may say that the server does not have the method at all, as others than Google's may not: what
-// is done instead finds out. It logs once what is done without.
+// lacks reports whether err may mean that the server does not implement the method, as is possible outside Google. It logs each
+// fallback once.
 func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 	var e *googleapi.Error
 	if !errors.As(err, &e) || e.Code != http.StatusNotFound && e.Code != http.StatusMethodNotAllowed && e.Code != http.StatusNotImplemented {
@@ -117,15 +115,15 @@ func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 	return true
 }
 
-// absent reports whether exactly the resource of that name does not exist: not its zone or project, whose absence is reported the same
-// way.
+// absent reports whether err means that the named resource is missing. A missing zone or project has the same status but does not
+// count.
 func absent(err error, name string) bool {
 	var e *googleapi.Error
 	return saying(err, http.StatusNotFound, "notFound") && errors.As(err, &e) && (strings.Contains(e.Message, name) || !strings.Contains(e.Message, "projects/"))
 }
 
-// saying tells whether the API itself answered with that status and reason. An answer without a message of the API's form
-// may be of a proxy; one of that form may lack the reason.
+// saying reports whether the API itself returned that status and reason. A response without an API message may come from a proxy. A
+// missing reason is accepted.
 func saying(err error, status int, reason string) bool {
 	var e *googleapi.Error
 	return errors.As(err, &e) && e.Code == status && e.Message != "" && (reasonOf(e) == reason || len(e.Errors) == 0)
@@ -138,7 +136,7 @@ func retryAfter(h http.Header) time.Duration {
 	return throttledFor
 }
 
-// opFailed turns the error of an operation that is done into one of a kind.
+// opFailed returns the classified error of a finished operation, or nil.
 func opFailed(verb string, o *compute.Operation) error {
 	if o.Error == nil || len(o.Error.Errors) == 0 {
 		if o.HttpErrorStatusCode != 0 {
@@ -150,7 +148,7 @@ func opFailed(verb string, o *compute.Operation) error {
 	return provider.Errorf(codeKind(first.Code, o.HttpErrorStatusCode), "gce: cannot %s: %s: %s", verb, first.Code, public(first.Message))
 }
 
-// codeKind says what the code of an operation's error asks for
+// codeKind classifies the error code of an operation
 // (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-vm-creation, resource availability, quota errors).
 func codeKind(code string, status int64) provider.Kind {
 	switch {

@@ -12,13 +12,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// change is what makes a group as it should be.
+// change lists the firewall rules to insert, patch and remove.
 type change struct {
 	insert, patch []*compute.Firewall
 	remove        []string
 }
 
-// EnsureFirewall implements provider.FirewallGroups. The groups that rules name get the rules that deny all else.
+// EnsureFirewall implements provider.FirewallGroups. A source pool that has no group yet gets its deny rules.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	link := p.networkLink(f.Network)
 	home := projectOf(link)
@@ -65,7 +65,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 			lines = append(lines, "no longer "+r.String())
 		}
 	}
-	// What is no rule of ours changes as well, as denials or rules that nothing but their form tells apart.
+	// Report changes that do not alter the allowed traffic, such as missing deny rules.
 	if c := p.difference(f, all); len(lines) == 0 {
 		for _, x := range slices.Concat(c.insert, c.patch) {
 			lines = append(lines, "set firewall rule "+x.Name)
@@ -113,7 +113,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 	return nil
 }
 
-// deleteIn deletes a pool's rules in one project. The API would delete those that machines rely on: so it is looked here.
+// deleteIn deletes a pool's rules in one project. It checks that no instance uses them, because the API does not.
 func (p *Provider) deleteIn(ctx context.Context, home, pool string) error {
 	api, all, err := p.firewalls(ctx, home)
 	if err != nil {
@@ -123,7 +123,7 @@ func (p *Provider) deleteIn(ctx context.Context, home, pool string) error {
 	own := p.groupOf(pool, all)
 	for _, x := range all {
 		d, ours := p.described(x)
-		// What others have made for the tag goes as well where all of the project is ours.
+		// Rules that users added for the tag are deleted too, except in a shared network's host project.
 		if slices.Contains(own, x) && (ours || home == p.project) || ours && d.from == poolSource+pool {
 			c.remove = append(c.remove, x.Name)
 		}
@@ -142,9 +142,8 @@ func (p *Provider) deleteIn(ctx context.Context, home, pool string) error {
 	return p.apply(ctx, api, home, c)
 }
 
-// homes are the projects that may have rules for this project's machines: those of a network are in the network's own project, which for
-// a shared one is the host project (https://cloud.google.com/vpc/docs/shared-vpc). Without permission to look it up, only host projects
-// already used are included.
+// homes returns the projects that may hold this provider's rules: its own, and the host project of a shared network
+// (https://cloud.google.com/vpc/docs/shared-vpc). Without permission to look it up, only host projects already used are included.
 func (p *Provider) homes(ctx context.Context) ([]string, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -181,7 +180,7 @@ func (p *Provider) homes(ctx context.Context) ([]string, error) {
 	return homes, nil
 }
 
-// firewalls returns the API and all firewall rules of a project: they can be many for a person, but not for a list.
+// firewalls returns the client and all firewall rules of a project, which are few enough to list unfiltered.
 func (p *Provider) firewalls(ctx context.Context, home string) (*compute.Service, []*compute.Firewall, error) {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -219,7 +218,7 @@ func (p *Provider) groupOf(pool string, all []*compute.Firewall) []*compute.Fire
 	return group
 }
 
-// difference says what is to do for a group to be as wanted.
+// difference returns the changes that make a group match f.
 func (p *Provider) difference(f provider.Firewall, all []*compute.Firewall) change {
 	var c change
 	has := map[string]*compute.Firewall{}
@@ -289,8 +288,8 @@ func (p *Provider) apply(ctx context.Context, api *compute.Service, home string,
 	return worst(failed)
 }
 
-// patch makes a rule as it is wanted: by a patch, or by a new rule in its place where the server lacks patches. Sources that
-// are empty are sent as well: a patch keeps what it does not name.
+// patch updates a rule, or recreates it if the server cannot patch. Empty sources are sent explicitly, because a patch keeps
+// omitted fields.
 func (p *Provider) patch(ctx context.Context, api *compute.Service, home string, wanted *compute.Firewall) (*compute.Operation, error) {
 	forced := *wanted
 	forced.ForceSendFields = []string{"Disabled", "SourceRanges", "SourceTags"}
@@ -309,7 +308,7 @@ func (p *Provider) patch(ctx context.Context, api *compute.Service, home string,
 	return api.Firewalls.Insert(home, wanted).Context(ctx).Do()
 }
 
-// takeOver makes a rule that exists already, though no list has shown it, as it is wanted.
+// takeOver updates a rule that already exists although the list did not show it.
 func (p *Provider) takeOver(ctx context.Context, api *compute.Service, home string, wanted *compute.Firewall) error {
 	verb := "patch firewall rule " + wanted.Name
 	x, err := api.Firewalls.Get(home, wanted.Name).Context(ctx).Do()
@@ -337,7 +336,7 @@ func (p *Provider) unmade(err error) error {
 	return err
 }
 
-// worst joins errors under the kind that asks for the most: Unknown before all others, else the first.
+// worst joins errors. The kind is Unknown if any of them is, otherwise that of the first.
 func worst(all []error) error {
 	all = slices.DeleteFunc(all, func(err error) bool { return err == nil })
 	switch len(all) {

@@ -24,7 +24,8 @@ const (
 	// settleWindow: an insert that was accepted shows in lists within seconds; its operation ends within minutes.
 	settleWindow = 2 * time.Minute
 	// callsPerSecond: each group of methods has 1,500 calls a minute of a project, and of each region
-	// (https://cloud.google.com/compute/docs/api-rate-limits, default quotas), which is 25 a second. Others use it too.
+	// (https://cloud.google.com/compute/docs/api-rate-limits, default quotas), which is 25 a second. The rest is left for other
+	// clients.
 	callsPerSecond = 20
 	// sweepEvery is how often disks without an instance are looked for.
 	sweepEvery = 5 * time.Minute
@@ -32,13 +33,13 @@ const (
 
 // Config of a provider.
 type Config struct {
-	// ClusterID whose machines these are. Required; it must be fit for a label.
+	// ClusterID marks this cluster's resources. Required; it must be a valid label value.
 	ClusterID string
-	// Spec says project, region and endpoint. Required.
+	// Spec gives the project, region and endpoint. Required.
 	Spec *provisionrv1.GceProvider
 	// CallsPerSecond bounds all calls together. Default: 20 for each group of methods that has a quota of its own.
 	CallsPerSecond float64
-	// Limiter of the account, where several providers share it; CallsPerSecond has no meaning then. Default: an own one.
+	// Limiter lets providers share an account's limits, and overrides CallsPerSecond. Default: a new limiter.
 	Limiter *provider.Limiter
 	// HTTP reaches the API, without credentials, for tests. Default: the host's proxy and roots, or the endpoint's CA.
 	HTTP *http.Client
@@ -62,7 +63,7 @@ type Provider struct {
 
 	cache     cache
 	leftovers leftovers
-	lacking   sync.Map // what is done without, as it was logged
+	lacking   sync.Map // fallback warnings already logged
 	used      sync.Map // projects whose firewall rules were changed
 }
 
@@ -71,7 +72,7 @@ var (
 	_ provider.FirewallGroups = (*Provider)(nil)
 )
 
-// New makes a provider. It calls nothing and needs no credentials yet.
+// New returns a provider. It makes no API call and reads no credentials.
 func New(c Config) (*Provider, error) {
 	switch {
 	case c.Spec.GetProject() == "" || c.Spec.GetRegion() == "":
@@ -100,10 +101,10 @@ func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage}
 }
 
-// Limiter is what every call waits for.
+// Limiter returns the rate limiter of all API calls.
 func (p *Provider) Limiter() *provider.Limiter { return p.limiter }
 
-// api returns the client, made at the first call since that is when credentials must be there.
+// api returns the client, creating it and loading the credentials on first use.
 func (p *Provider) api(ctx context.Context) (*compute.Service, error) {
 	p.connect.Lock()
 	defer p.connect.Unlock()

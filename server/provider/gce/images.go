@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// image finds what a wish's machines boot from (https://cloud.google.com/compute/docs/images, image families).
+// image finds the boot image for a wish (https://cloud.google.com/compute/docs/images, image families).
 func (p *Provider) image(ctx context.Context, api *compute.Service, w *provisionrv1.Wish) (*compute.Image, error) {
 	i, architecture := w.GetImage(), architectureOf(w)
 	if i.GetParameter() != "" || i.GetUrl() != "" {
@@ -54,7 +54,8 @@ func (p *Provider) image(ctx context.Context, api *compute.Service, w *provision
 	return found, nil
 }
 
-// ownImages are the project and family of a distribution's own images (https://cloud.google.com/compute/docs/images/os-details).
+// ownImages returns the project and family of a distribution's official images
+// (https://cloud.google.com/compute/docs/images/os-details).
 func ownImages(os *provisionrv1.OperatingSystem, architecture string) (project, family string, err error) {
 	switch os.GetDistribution() {
 	case "debian":
@@ -64,10 +65,10 @@ func ownImages(os *provisionrv1.OperatingSystem, architecture string) (project, 
 		}
 		return "debian-cloud", family, nil
 	case "ubuntu":
-		// 22.04 is ubuntu-2204-lts and ubuntu-2204-lts-arm64; since 23.04 all say their architecture.
+		// 22.04 is ubuntu-2204-lts and ubuntu-2204-lts-arm64; since 23.04 all names include the architecture.
 		year, month, _ := strings.Cut(os.GetRelease(), ".")
 		family = "ubuntu-" + year + month
-		n, _ := strconv.Atoi(year) // what is no number is no family either
+		n, _ := strconv.Atoi(year) // a malformed release fails at the family lookup
 		if n%2 == 0 && month == "04" {
 			family += "-lts"
 		}
@@ -96,7 +97,7 @@ func (p *Provider) newestOf(ctx context.Context, api *compute.Service, project, 
 	return p.imageOr(ctx, api, "image family", project, family, found, err)
 }
 
-// familiesOf images, without those of none.
+// familiesOf returns the non-empty family names of images.
 func familiesOf(all []*compute.Image) []string {
 	return slices.DeleteFunc(namesOf(all, func(i *compute.Image) string { return i.Family }), func(family string) bool { return family == "" })
 }
@@ -116,7 +117,7 @@ func newest(all []*compute.Image, architecture string, matches func(*compute.Ima
 	return newest
 }
 
-// imageOr returns the image, or says which images or families are named alike if there is none.
+// imageOr returns the result of an image lookup, turning "not found" into an error with suggestions.
 func (p *Provider) imageOr(ctx context.Context, api *compute.Service, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
 	if !absent(err, name) {
 		return found, p.failed("look for "+what+" "+name, err)
@@ -146,7 +147,7 @@ func (p *Provider) imageNamed(ctx context.Context, api *compute.Service, project
 	if err != nil {
 		return nil, provider.Errorf(provider.Invalid, "gce: %q is not a valid image name", pattern)
 	}
-	// The filter spares pages; what counts is the match here.
+	// The filter only reduces the number of pages; names are matched again here.
 	all, err := p.images(ctx, api, project, "name eq '"+expression+"'")
 	if err != nil {
 		return nil, p.failed("list the images of project "+project, err)
@@ -164,7 +165,7 @@ func architectureOf(w *provisionrv1.Wish) string {
 	return cmp.Or(w.GetHardware().GetArchitecture(), "amd64")
 }
 
-// goArch is GOARCH's name of an architecture, "" for one that is not said.
+// goArch converts the API's architecture to a GOARCH value, or "" if it is unspecified.
 func goArch(architecture string) string {
 	switch architecture {
 	case "X86_64":

@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// keptName is the name of a disk that belongs to a slot: a zone has one of that name. Those from before disks belonged to slots are
-// named after the machine that they were made for. The number is at the end of both.
+// keptName returns the name of a slot's disk, which is unique in a zone. Legacy disks, created before disks belonged to slots, are
+// named after their machine. Both kinds of name end in the disk number.
 func keptName(r *provisionrv1.LaunchRequest, n int) string {
 	return fmt.Sprintf("%s%s-%d", namePrefix, hash("kept", r.GetClusterId(), r.GetSlot())[:32], n)
 }
@@ -29,8 +29,8 @@ func keptNumber(d *compute.Disk) uint32 {
 	return uint32(n)
 }
 
-// kept returns the disks that outlive their machines, those of a slot or all for "". Of several with one number, the one that
-// was attached last has it, and comes first: until disks belonged to slots, each machine made its own.
+// kept returns the kept disks of a slot, or of all slots for "". Legacy disks may share a number; the most recently attached one is
+// sorted first and owns it.
 func (p *Provider) kept(ctx context.Context, api *compute.Service, slot string) ([]*compute.Disk, error) {
 	filter := "(labels." + clusterLabel + "=" + p.cluster + ") (labels." + keptLabel + ":*)"
 	if slot != "" {
@@ -53,8 +53,8 @@ func (p *Provider) kept(ctx context.Context, api *compute.Service, slot string) 
 // lastUse is when a disk was last attached, or made (RFC 3339, all in one time zone).
 func lastUse(d *compute.Disk) string { return cmp.Or(d.LastAttachTimestamp, d.CreationTimestamp) }
 
-// sources returns, by number, the disks that a machine gets because its slot has them. Smaller ones are grown. A disk that this
-// very attempt has made is not among them: the request that made it must stay what it was.
+// sources returns the URLs of the slot's existing disks by number, and grows those that are too small. It omits disks created by
+// this same attempt, so that a retry sends an identical request.
 func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) (map[int]string, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// foundFields of an instance that is looked up.
+// foundFields are the fields requested when getting an instance.
 const foundFields = googleapi.Field("id,name,zone,status,labels,networkInterfaces(networkIP,ipv6Address,ipv6AccessConfigs/externalIpv6),scheduling,resourceStatus")
 
 // Launch implements provider.Provider.
@@ -31,8 +31,8 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	}
 	verb := "launch machine " + r.GetMachineId()
 	if r.GetAttempt() > 1 {
-		// An earlier attempt was refused for certain. Somebody who does not know that may have repeated it since. A list may
-		// still show what the refused one had begun: only what is there counts.
+		// The earlier attempt failed, but a stale leader may have repeated it since. Lists may still show the failed instance, so confirm
+		// each entry with a direct lookup.
 		for listed, err := range p.instances(ctx, api, p.machineFilter(r.GetMachineId())) {
 			if err != nil {
 				return provider.Instance{}, err
@@ -120,7 +120,7 @@ func (p *Provider) checkLaunch(request provider.LaunchRequest) error {
 	return nil
 }
 
-// instanceFor is the insert's body: the same for the same request and the disks that its slot had before, in every byte.
+// instanceFor returns the body of the insert request. It is a pure function of its arguments.
 func instanceFor(request provider.LaunchRequest, sources map[int]string) *compute.Instance {
 	r, c := request.Request, request.Request.GetChoice()
 	i := &compute.Instance{
@@ -161,7 +161,7 @@ func networkInterface(r *provisionrv1.LaunchRequest) *compute.NetworkInterface {
 	return nic
 }
 
-// scheduling of a spot instance has the API delete it when it is preempted, disks and all
+// scheduling returns the scheduling options. A preempted spot instance is deleted with its disks
 // (https://cloud.google.com/compute/docs/instances/create-use-spot).
 func scheduling(c *provisionrv1.Choice) *compute.Scheduling {
 	if maintenance := c.GetExtra()[maintenanceExtra]; !c.GetSpot() && maintenance != "" {
@@ -174,8 +174,8 @@ func scheduling(c *provisionrv1.Choice) *compute.Scheduling {
 	return &compute.Scheduling{ProvisioningModel: "SPOT", InstanceTerminationAction: "DELETE", AutomaticRestart: &never, OnHostMaintenance: "TERMINATE"}
 }
 
-// disks are the root disk from the image, then the others, in order: new, except those that the slot has. All are encrypted at rest by
-// the API itself (https://cloud.google.com/compute/docs/disks/disk-encryption), so that Disk.encrypted alone asks for nothing more.
+// disks returns the root disk followed by the data disks. All are new except those in sources. All are encrypted at rest by the API
+// itself (https://cloud.google.com/compute/docs/disks/disk-encryption), so Disk.encrypted needs no setting.
 func disks(r *provisionrv1.LaunchRequest, sources map[int]string) []*compute.AttachedDisk {
 	root := disk(r, r.GetHardware().GetRootDisk(), 0)
 	root.Boot, root.InitializeParams.SourceImage = true, r.GetChoice().GetImage()

@@ -18,27 +18,26 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// What lists ask for: metadata, with each machine's user-data, is most of an instance.
+// Field masks for lists. They omit the metadata, whose user-data makes up most of an instance.
 const (
 	instanceItem = "(id,name,zone,status,labels,creationTimestamp,networkInterfaces(networkIP,ipv6Address,ipv6AccessConfigs/externalIpv6),scheduling,resourceStatus)"
 	diskItem     = "(id,name,zone,labels,users,creationTimestamp,lastAttachTimestamp,sizeGb)"
-	// scoped are the fields of a list of all zones beside the items themselves.
+	// scoped and zonal select the paging fields and warnings of aggregated and zonal lists.
 	scoped = googleapi.Field("nextPageToken,unreachables,warning,items/*/warning")
 	zonal  = googleapi.Field("nextPageToken,warning")
 	// diskGrace is the age at which a disk counts as orphaned; a younger one may be waiting for its instance.
 	diskGrace = time.Minute
 )
 
-// diskPrefix marks the provider id of what is a machine's disk without an instance.
+// diskPrefix marks the provider id of a leftover disk.
 const diskPrefix = "disks/"
 
-// leftovers are the disks without an instance that were found last. The lock is not held while they are looked for: nobody
-// waits for the API but who has asked it.
+// leftovers caches the disks without an instance. The lock is not held during API calls, so a slow sweep blocks no other caller.
 type leftovers struct {
 	sync.Mutex
 	swept time.Time
 	disks []*compute.Disk
-	// sweeps counts those at work; forgotten are the machines whose disks were deleted since the first of them began.
+	// sweeps counts the sweeps in progress. forgotten holds the machines whose disks were deleted since the first of them began.
 	sweeps    int
 	forgotten map[string]bool
 }
@@ -51,7 +50,7 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 			yield(provider.Instance{}, err)
 			return
 		}
-		// Disks are listed before the instances, so that one whose instance is being made is not taken for left.
+		// List disks before instances, so that the disk of an instance being created is not mistaken for a leftover.
 		disks, err := p.sweep(ctx, api)
 		if err != nil {
 			yield(provider.Instance{}, err)
@@ -79,7 +78,7 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 	}
 }
 
-// sweep returns the cluster's disks without an instance, as they were found within the last minutes.
+// sweep returns the cluster's disks without an instance. The result is cached for Config.Sweep.
 func (p *Provider) sweep(ctx context.Context, api *compute.Service) ([]*compute.Disk, error) {
 	l := &p.leftovers
 	l.Lock()
@@ -110,7 +109,7 @@ func (p *Provider) sweep(ctx context.Context, api *compute.Service) ([]*compute.
 	return l.disks, nil
 }
 
-// forget takes a machine's disks out of what was found.
+// forget removes a machine's disks from the cached leftovers.
 func (p *Provider) forget(machineID string) {
 	l := &p.leftovers
 	l.Lock()
@@ -124,8 +123,8 @@ func (p *Provider) forget(machineID string) {
 	l.disks = slices.DeleteFunc(slices.Clone(l.disks), func(d *compute.Disk) bool { return d.Labels[machineLabel] == machineID })
 }
 
-// instances yields the cluster's instances of the region that match a filter. The cluster's label is looked at here too;
-// what else the filter says is the caller's to look at, for servers that heed none.
+// instances yields the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the
+// cluster label, and the caller must recheck the rest.
 func (p *Provider) instances(ctx context.Context, api *compute.Service, filter string) iter.Seq2[*compute.Instance, error] {
 	inAll := func(token string) (page[*compute.Instance], error) {
 		out, err := api.Instances.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
@@ -227,7 +226,7 @@ func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter str
 	return found, nil
 }
 
-// unlisted: a list that fails says nothing about what is there.
+// unlisted turns NotFound and Invalid into Unknown, because a failed call does not prove that a resource is absent.
 func (p *Provider) unlisted(err error) error {
 	if kind := provider.KindOf(err); kind == provider.NotFound || kind == provider.Invalid {
 		return &provider.Error{Kind: provider.Unknown, Message: err.Error(), Err: err}
@@ -235,7 +234,7 @@ func (p *Provider) unlisted(err error) error {
 	return err
 }
 
-// inRegion tells whether a zone is one of the region, as europe-west3-a is of europe-west3.
+// inRegion reports whether a zone, such as europe-west3-a, is in the provider's region.
 func (p *Provider) inRegion(zone string) bool {
 	i := strings.LastIndexByte(zone, '-')
 	return i > 0 && zone[:i] == p.region
@@ -279,8 +278,8 @@ func spot(i *compute.Instance) bool {
 	return i.Scheduling != nil && (i.Scheduling.ProvisioningModel == "SPOT" || i.Scheduling.Preemptible)
 }
 
-// noticeOf reads announcements of maintenance (Instance.resourceStatus.upcomingMaintenance), and takes a spot instance
-// that stops for preempted.
+// noticeOf reads announcements of maintenance (Instance.resourceStatus.upcomingMaintenance), and treats a stopping spot instance as
+// preempted.
 func noticeOf(i *compute.Instance) *provisionrv1.Notice {
 	if spot(i) && (i.Status == "STOPPING" || i.Status == "PENDING_STOP" || i.Status == "STOPPED" || i.Status == "TERMINATED") {
 		return &provisionrv1.Notice{Kind: "spot", Message: "the spot instance is " + strings.ToLower(i.Status)}

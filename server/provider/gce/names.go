@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Labels of all that is made. The two of a disk that outlives its machine differ: it is no leftover of it.
+// The labels of instances and disks. A kept disk has keptLabel instead of machineLabel, so that it never counts as a leftover.
 const (
 	clusterLabel = "provisionr-cluster"
 	poolLabel    = "provisionr-pool"
@@ -25,7 +25,7 @@ const (
 // name1035 is the form of all names and network tags (RFC 1035 section 2.3.1, 63 characters).
 var name1035 = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
-// instanceName of a machine: unique by itself, as machine ids are.
+// instanceName derives a unique instance name from a machine id.
 func instanceName(machineID string) string {
 	name := namePrefix + strings.TrimPrefix(machineID, "m-")
 	if name1035.MatchString(name) {
@@ -34,7 +34,7 @@ func instanceName(machineID string) string {
 	return namePrefix + hash(machineID)[:32]
 }
 
-// requestID is a UUID of our own making (RFC 9562 section 5.8) from what is asked for.
+// requestID derives a version 8 UUID (RFC 9562 section 5.8) from its arguments.
 func requestID(parts ...string) string {
 	sum := sha256.Sum256([]byte("provisionr gce request\x00" + strings.Join(parts, "\x00")))
 	b := sum[:16]
@@ -42,7 +42,7 @@ func requestID(parts ...string) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// hash is hexadecimal.
+// hash returns the SHA-256 of its arguments in hexadecimal.
 func hash(parts ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 	return hex.EncodeToString(sum[:])
@@ -57,8 +57,8 @@ func tag(cluster, pool string) string {
 	return "provisionr-" + hash(cluster, pool)[:32]
 }
 
-// labelValue makes s fit for a label's value: lower-case letters, digits, _ and - (63 at most).
-// See https://cloud.google.com/compute/docs/labeling-resources, requirements.
+// labelValue converts s to a valid label value: lower-case letters, digits, _ and - (63 at most). See
+// https://cloud.google.com/compute/docs/labeling-resources, requirements.
 func labelValue(s string) string {
 	s = strings.Map(func(r rune) rune {
 		switch {
@@ -70,7 +70,7 @@ func labelValue(s string) string {
 	return s[:min(len(s), maxLabel)]
 }
 
-// labelKey makes s fit for a label's key, which begins with a letter.
+// labelKey converts s to a valid label key, which begins with a letter.
 func labelKey(s string) string {
 	s = labelValue(s)
 	if s == "" || s[0] < 'a' || s[0] > 'z' {
@@ -79,7 +79,7 @@ func labelKey(s string) string {
 	return s
 }
 
-// labels of a machine: the pool's, then ours.
+// labels returns a machine's labels. Provisionr's labels override the pool's.
 func labels(r *provisionrv1.LaunchRequest) map[string]string {
 	all := map[string]string{}
 	for key, value := range r.GetLabels() {
@@ -90,7 +90,7 @@ func labels(r *provisionrv1.LaunchRequest) map[string]string {
 	return all
 }
 
-// zoneOf and nameOf read a provider id, as europe-west3-a/pv-0123456789abcdef.
+// splitID parses a provider id, such as europe-west3-a/pv-0123456789abcdef.
 func splitID(providerID string) (zone, name string, ok bool) {
 	zone, name, ok = strings.Cut(providerID, "/")
 	return zone, name, ok && name1035.MatchString(zone) && name1035.MatchString(name)
@@ -99,7 +99,7 @@ func splitID(providerID string) (zone, name string, ok bool) {
 // base is the last segment of a resource's URL.
 func base(link string) string { return link[strings.LastIndexByte(link, '/')+1:] }
 
-// projectOf a resource's URL, "" where it names none.
+// projectOf returns the project in a resource's URL, or "".
 func projectOf(link string) string {
 	_, rest, _ := strings.Cut(link, "projects/")
 	project, _, _ := strings.Cut(rest, "/")

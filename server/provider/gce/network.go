@@ -23,7 +23,7 @@ const (
 	metadataServer = "169.254.169.254"
 )
 
-// network is what a NetworkSpec means here: a network and its subnetworks of the region, in order.
+// network is a VPC network with the subnetworks to use in the region, in order.
 type network struct {
 	*compute.Network
 	subnets []*compute.Subnetwork
@@ -110,7 +110,7 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 		}
 	}
 	if len(spec.GetSubnets()) == 0 && slices.ContainsFunc(all, func(s *compute.Subnetwork) bool { return !onlySix(s) }) {
-		n.subnets = slices.DeleteFunc(slices.Clone(all), onlySix) // who wants one without IPv4 names it
+		n.subnets = slices.DeleteFunc(slices.Clone(all), onlySix) // IPv6-only subnetworks must be selected explicitly
 	}
 	if len(n.subnets) == 0 && found.IPv4Range == "" {
 		return nil, provider.Errorf(provider.Invalid, "gce: network %s has no subnetwork in %s", name, p.region)
@@ -121,8 +121,7 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 // onlySix reports whether machines in a subnetwork have IPv6 addresses alone.
 func onlySix(s *compute.Subnetwork) bool { return s.StackType == "IPV6_ONLY" }
 
-// covering is the least range that has all subnetworks, or that of a network of the old kind without any. Where some have IPv4, it is that
-// of IPv4.
+// covering returns the smallest prefix that contains all subnetworks, or the range of a legacy network. IPv4 is preferred.
 func (n *network) covering() (netip.Prefix, error) {
 	var all netip.Prefix
 	ranges := []string{n.IPv4Range}
@@ -149,7 +148,7 @@ func (n *network) covering() (netip.Prefix, error) {
 	return all, nil
 }
 
-// unlike says that there is no such thing and which ones are named alike.
+// unlike returns the Invalid error for a name that does not exist, with suggestions. err is the error of listing the candidates.
 func (p *Provider) unlike(what, name, where string, names []string, err error) error {
 	if err != nil {
 		return p.failed("list what is like "+what+" "+name, err)
@@ -161,7 +160,7 @@ func (p *Provider) unlike(what, name, where string, names []string, err error) e
 	return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s; nearest: %s", what, name, where, strings.Join(nearest, ", "))
 }
 
-// maxPages bounds what is listed whole: 100,000 machine types or images.
+// maxPages bounds a list at 100,000 items.
 const maxPages = 200
 
 // collect reads all pages of a list.

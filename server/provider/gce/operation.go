@@ -17,8 +17,8 @@ const (
 	longPause  = 5 * time.Second
 )
 
-// done waits until an operation in a zone, or a global one for "", has ended, and returns it as it is then. All errors but
-// refusals to be asked are Unknown.
+// done waits for a zonal operation, or a global one if zone is "", and returns its final state. Errors other than RateLimited and
+// Unauthorized are Unknown.
 func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) (*compute.Operation, error) {
 	home := p.project
 	if zone == "" {
@@ -41,7 +41,7 @@ func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone st
 		}
 		if err != nil {
 			err = p.failed(verb, err)
-			// What cannot be asked may have acted all the same; so may what the API has forgotten.
+			// An operation that cannot be read, or has expired, may still have taken effect.
 			if kind := provider.KindOf(err); kind != provider.RateLimited && kind != provider.Unauthorized {
 				err = &provider.Error{Kind: provider.Unknown, Message: err.Error(), Err: err}
 			}

@@ -28,7 +28,7 @@ func (p *Provider) reserved(ctx context.Context, api *compute.Service) ([]*compu
 // keyName is the form of Cloud KMS's keys, with or without a version (https://cloud.google.com/kms/docs/resource-hierarchy).
 var keyName = regexp.MustCompile(`^projects/[^/]+/locations/([^/]+)/keyRings/[^/]+/cryptoKeys/[^/]+(/cryptoKeyVersions/[0-9]+)?$`)
 
-// checkKey refuses what cannot be the key of a disk here: one of another region cannot
+// checkKey rejects a disk encryption key that is malformed or in another region
 // (https://cloud.google.com/compute/docs/disks/customer-managed-encryption, restrictions).
 func (p *Provider) checkKey(key string) error {
 	form := keyName.FindStringSubmatch(key)
@@ -43,7 +43,7 @@ func (p *Provider) checkKey(key string) error {
 	return nil
 }
 
-// checkOwn refuses what a placement names of the project's own and cannot be.
+// checkOwn validates the network tags and reserved addresses of a placement.
 func (p *Provider) checkOwn(ctx context.Context, api *compute.Service, placement *provisionrv1.Placement) error {
 	for _, group := range placement.GetFirewallGroups() {
 		if !name1035.MatchString(group) {
@@ -67,7 +67,7 @@ func (p *Provider) checkOwn(ctx context.Context, api *compute.Service, placement
 	return nil
 }
 
-// free waits for the machine's reserved address while another instance has it: an insert that met that would be refused for good.
+// free returns Held while another instance uses the machine's reserved address. An insert would fail permanently in that case.
 func (p *Provider) free(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) error {
 	if r.GetPublicAddress() == "" {
 		return nil

@@ -13,13 +13,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// affordable returns the choices for which the region's quota has room for all machines that are wanted and not there yet
-// (https://cloud.google.com/compute/resource-usage). If there are none it says which limit is in the way.
+// affordable returns the choices for which the region's quota allows the pool's missing machines
+// (https://cloud.google.com/compute/resource-usage). If there are none the error names the limit.
 func (p *Provider) affordable(ctx context.Context, api *compute.Service, region *compute.Region, w *provisionrv1.Wish, image *compute.Image, all []candidate) ([]*provisionrv1.Choice, error) {
 	count := int64(max(1, w.GetCount()))
 	choices, short := fitting(region, w, image, all, count)
 	if len(choices) == 0 && count > 1 {
-		// The wish counts all machines of the pool, the usage those that exist.
+		// The count includes existing machines, which are already part of the usage.
 		for i, err := range p.instances(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(w.GetPool())+")") {
 			if err != nil {
 				return nil, err
@@ -36,7 +36,7 @@ func (p *Provider) affordable(ctx context.Context, api *compute.Service, region 
 	return choices[:min(len(choices), maxChoices)], nil
 }
 
-// fitting returns the choices that the quota allows for so many machines, and what is short for the first that it does not.
+// fitting returns the choices that the quota allows for count machines, and the reason for the first rejected choice.
 func fitting(region *compute.Region, w *provisionrv1.Wish, image *compute.Image, all []candidate, count int64) (choices []*provisionrv1.Choice, short string) {
 	quotas := map[string]*compute.Quota{}
 	for _, q := range region.Quotas {
@@ -60,8 +60,7 @@ func fitting(region *compute.Region, w *provisionrv1.Wish, image *compute.Image,
 	return choices, short
 }
 
-// needs of one machine, by metric of the region's quotas. Families that share no metric with others and that the region
-// does not name are not counted.
+// needs returns the usage of one machine by quota metric. The caller ignores metrics that the region does not report.
 func needs(quotas map[string]*compute.Quota, w *provisionrv1.Wish, image *compute.Image, c candidate) map[string]int64 {
 	sum := map[string]int64{"INSTANCES": 1}
 	family, _, _ := strings.Cut(c.machineType.Name, "-")
@@ -69,7 +68,7 @@ func needs(quotas map[string]*compute.Quota, w *provisionrv1.Wish, image *comput
 	if slices.Contains([]string{"e2", "n1", "f1", "g1", "custom"}, family) {
 		metric = "CPUS"
 	}
-	// Where no quota for preemptible processors was granted, spot instances count as the others do
+	// Where no quota for preemptible processors was granted, spot instances use the regular quota
 	// (https://cloud.google.com/compute/docs/instances/spot, preemptible quota).
 	if q := quotas["PREEMPTIBLE_CPUS"]; c.choice.GetSpot() && q != nil && q.Limit > 0 {
 		metric = "PREEMPTIBLE_CPUS"

@@ -20,15 +20,15 @@ type page[T any] struct {
 	warning      string // its code
 }
 
-// inScope is what a page has of a zone, or of a region or of none.
+// inScope holds a page's items for one zone or other scope.
 type inScope[T any] struct {
 	zone    string
 	items   []T
 	warning string // its code
 }
 
-// regional yields the pages of the region's zones: of a list of all zones, or of one list for each zone where the server
-// lacks that. An error says that the list is not complete.
+// regional yields the items in the region's zones, using an aggregated list or, if the server has none, one list per zone. An error
+// means that the list is incomplete.
 func regional[T any](ctx context.Context, p *Provider, api *compute.Service, what string,
 	inAll func(token string) (page[T], error), inZone func(zone, token string) (page[T], error),
 ) iter.Seq2[inScope[T], error] {
@@ -88,7 +88,7 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 	}
 }
 
-// complete refuses what may lack something of the region. That another region is unreachable hides nothing here.
+// complete returns an error if a page may be missing items of this region. Unreachable zones of other regions are ignored.
 func (p *Provider) complete(what string, unreachables []string, warning string) error {
 	for _, u := range unreachables {
 		if zone := base(u); p.inRegion(zone) || !strings.Contains(u, "zones/") {

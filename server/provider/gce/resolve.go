@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// policyExtra is where a choice has the resource policy that is its placement group.
+	// policyExtra is the key in Choice.extra of the placement group's resource policy.
 	policyExtra = "resource_policy"
-	// stackExtra says that a subnetwork has no IPv4, maintenanceExtra what becomes of machines that cannot move to another host.
+	// stackExtra is set for IPv6-only subnetworks, and maintenanceExtra for types without live migration.
 	stackExtra, maintenanceExtra = "stack_type", "on_host_maintenance"
-	// diskExtra is the type of disks that name none, where it is not the API's own.
+	// diskExtra is set if the machine type needs a default disk type other than the API's.
 	diskExtra = "disk_type"
 	// maxChoices of an offer.
 	maxChoices = 64
@@ -82,7 +82,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	return offer, nil
 }
 
-// candidate is a choice whose quota has not been looked at.
+// candidate is a choice before the quota check.
 type candidate struct {
 	machineType *compute.MachineType
 	choice      *provisionrv1.Choice
@@ -99,8 +99,8 @@ func markets(w *provisionrv1.Wish) []bool {
 	return []bool{true}
 }
 
-// subnetsOf are those that can be used: with IPv6 if that is wanted, and with IPv4 for a public address. A network of the old kind has
-// none.
+// subnetsOf returns the usable subnetworks: those with IPv6 if requested, and with IPv4 if a public address is. A legacy network
+// yields one empty subnetwork.
 func subnetsOf(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
 	if len(n.subnets) == 0 && !w.GetPlacement().GetIpv6() {
 		return []*compute.Subnetwork{{}}
@@ -141,7 +141,7 @@ func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network
 	return c
 }
 
-// place finds the region, with its quotas of this moment, and the zones to use, in order.
+// place returns the region with its current quotas, and the zones to use in order.
 func (p *Provider) place(ctx context.Context, api *compute.Service, w *provisionrv1.Wish) (*compute.Region, []string, error) {
 	region, err := p.regionOf(ctx, api)
 	if err != nil {
@@ -195,7 +195,7 @@ func (p *Provider) zones(ctx context.Context, api *compute.Service) ([]string, e
 	})
 }
 
-// zonesOf a region are those that it names itself; where a server does not tell, those of all zones that are called so.
+// zonesOf returns a region's zones. If the server omits them, it lists all zones and selects them by name.
 func (p *Provider) zonesOf(ctx context.Context, api *compute.Service, region *compute.Region) ([]string, error) {
 	if len(region.Zones) > 0 {
 		return namesOf(region.Zones, base), nil
@@ -212,7 +212,7 @@ func (p *Provider) zonesOf(ctx context.Context, api *compute.Service, region *co
 	return names, p.failed("list zones", err)
 }
 
-// checkDisks looks whether disks are of types that exist, and the root disk has room for the image.
+// checkDisks checks the disks' types and keys, and that the image fits on the root disk.
 func (p *Provider) checkDisks(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, image *compute.Image, zone string) error {
 	if size := int64(w.GetHardware().GetDiskGib()); size > 0 && size < image.DiskSizeGb {
 		return provider.Errorf(provider.Invalid, "gce: a root disk of %d GiB has no room for image %s, which needs %d", size, image.Name, image.DiskSizeGb)

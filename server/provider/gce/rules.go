@@ -24,7 +24,7 @@ const (
 	denySource = "deny:"
 )
 
-// wanted are the rules of a group: one for each source, and the denials.
+// wanted returns the rules of a group: one allow rule per source, and the deny rules.
 func (p *Provider) wanted(f provider.Firewall) []*compute.Firewall {
 	network := p.networkLink(f.Network)
 	bySource := map[string]*compute.Firewall{}
@@ -73,7 +73,7 @@ func (p *Provider) wanted(f provider.Firewall) []*compute.Firewall {
 	return append(all, p.denials(f.Pool, network)...)
 }
 
-// denials of a group: all that no rule allows.
+// denials returns the rules that deny all other inbound traffic.
 func (p *Provider) denials(pool, network string) []*compute.Firewall {
 	var all []*compute.Firewall
 	for _, everywhere := range []string{"0.0.0.0/0", "::/0"} {
@@ -84,7 +84,7 @@ func (p *Provider) denials(pool, network string) []*compute.Firewall {
 	return all
 }
 
-// rule is a rule without its sources and protocols. Its name is made from what cannot be changed later.
+// rule returns a rule without sources and protocols. Its name is derived from the immutable fields.
 func (p *Provider) rule(pool, network, source string, priority int64) *compute.Firewall {
 	owner := p.owner(network)
 	return &compute.Firewall{
@@ -95,8 +95,7 @@ func (p *Provider) rule(pool, network, source string, priority int64) *compute.F
 	}
 }
 
-// owner tells the rules of this provider from those of others: the region, with the project where the network is another's, which several
-// projects may use.
+// owner identifies this provider in its rules: by region, or by project and region in a shared network.
 func (p *Provider) owner(network string) string {
 	if projectOf(network) == p.project {
 		return p.region
@@ -104,7 +103,7 @@ func (p *Provider) owner(network string) string {
 	return p.project + "/" + p.region
 }
 
-// description is what a rule's description says of it.
+// description is the parsed description of a rule.
 type description struct{ pool, from string }
 
 // described reads the description of a rule of this cluster, project and region.
@@ -118,7 +117,7 @@ func (p *Provider) described(x *compute.Firewall) (description, bool) {
 	return description{pool, from}, one && two && slices.Equal(x.TargetTags, []string{tag(p.cluster, pool)})
 }
 
-// poolsByTag are the pools of this cluster that have rules or are named by them.
+// poolsByTag maps network tags to the pools that are targets or sources of this cluster's rules.
 func (p *Provider) poolsByTag(all []*compute.Firewall) map[string]string {
 	pools := map[string]string{}
 	for _, x := range all {
@@ -132,7 +131,7 @@ func (p *Provider) poolsByTag(all []*compute.Firewall) map[string]string {
 	return pools
 }
 
-// rulesOf says what a rule of the API allows, in our terms.
+// rulesOf converts an API rule to the provider rules that it allows.
 func rulesOf(x *compute.Firewall, pools map[string]string) []provider.FirewallRule {
 	var rules []provider.FirewallRule
 	if x.Disabled {
@@ -192,7 +191,7 @@ func protocolOf(r provider.FirewallRule) string {
 	return r.Protocol
 }
 
-// same tells whether a rule of the API is as wanted; order does not matter to it.
+// same reports whether an API rule equals the wanted one, ignoring order.
 func same(x, wanted *compute.Firewall) bool {
 	return !x.Disabled && x.Priority == wanted.Priority && x.Description == wanted.Description && path(x.Network) == path(wanted.Network) &&
 		alike(x.SourceRanges, wanted.SourceRanges) && alike(x.SourceTags, wanted.SourceTags) && alike(x.TargetTags, wanted.TargetTags) &&

@@ -1,8 +1,8 @@
 package gce
 
-// startupScript has machines read their user-data whose image lacks what reads it: Google's Debian images run startup
-// scripts (https://cloud.google.com/compute/docs/instances/startup-scripts/linux), but have no cloud-init. It runs at each
-// boot and does nothing where cloud-init is there. The network is left as the image has set it up.
+// startupScript installs and runs cloud-init on images that lack it. Google's Debian images run startup scripts
+// (https://cloud.google.com/compute/docs/instances/startup-scripts/linux), but have no cloud-init. It runs at each boot and does
+// nothing if cloud-init is installed. The network is left as the image has set it up.
 const startupScript = `#!/bin/sh
 command -v cloud-init >/dev/null && exit 0
 mkdir -p /etc/cloud/cloud.cfg.d

@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Terminate implements provider.Provider. It returns when the operations are done: instances that are stopped in order
-// take a minute and more.
+// Terminate implements provider.Provider. It returns when the operations are done, which can take over a minute for a graceful
+// shutdown.
 func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) error {
 	api, err := p.api(ctx)
 	if err != nil {
@@ -65,8 +65,8 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	return p.deleteAll(ctx, api, found, keep)
 }
 
-// instancesOf returns the machine's instances by provider id. Lists may lag, so names are looked up as well: that of the
-// provider id where it is known, else the name that the machine has in whichever zone.
+// instancesOf returns the machine's instances by provider id. Lists may lag, so names are looked up as well: the provider id if it
+// is known, otherwise the machine's instance name in every zone.
 func (p *Provider) instancesOf(ctx context.Context, api *compute.Service, machineID, providerID string) (map[string]*compute.Instance, error) {
 	var names []string
 	if _, _, ok := splitID(providerID); ok {
@@ -128,8 +128,8 @@ func (p *Provider) deleteAll(ctx context.Context, api *compute.Service, all map[
 	return worst(failed)
 }
 
-// delete deletes one instance. The request id is that of this one incarnation, so that a repeated call waits for the
-// operation that is at work already. An operation that failed is replayed too: then a new one is asked for.
+// delete deletes one instance. The request id derives from the instance's unique id, so a retry waits for the operation in
+// progress. The API also replays failures, so after one it tries again without a request id.
 func (p *Provider) delete(ctx context.Context, api *compute.Service, i *compute.Instance) error {
 	zone, verb := base(i.Zone), "delete instance "+i.Name
 	for _, id := range []string{requestID("delete", p.cluster, zone, i.Name, strconv.FormatUint(i.Id, 10)), ""} {

@@ -42,7 +42,7 @@ func newLimiter(rate float64) *provider.Limiter {
 	return provider.NewLimiter(all, classes)
 }
 
-// classOf tells the group of a request.
+// classOf returns the quota group of a request.
 func classOf(r *http.Request) string {
 	segments := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	last := segments[len(segments)-1]
@@ -61,7 +61,7 @@ func classOf(r *http.Request) string {
 	return readClass
 }
 
-// limited has every call wait for the limiter.
+// limited waits for the limiter before each request, and marks failures to get an access token.
 type limited struct {
 	base    http.RoundTripper
 	limiter *provider.Limiter
@@ -82,10 +82,10 @@ func (l *limited) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// sentKey is where a request has the flag that noted sets.
+// sentKey is the context key of the flag that sentMarker sets.
 type sentKey struct{}
 
-// noted is below the credentials: what does not come so far has failed for want of a token.
+// noted is the transport below the credentials. A request that fails before reaching it could not get a token.
 type noted struct{ base http.RoundTripper }
 
 func (n *noted) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -95,7 +95,7 @@ func (n *noted) RoundTrip(r *http.Request) (*http.Response, error) {
 	return n.base.RoundTrip(r)
 }
 
-// tokenError says that no access token could be had.
+// tokenError is a failure to get an access token.
 type tokenError struct{ cause error }
 
 func (e *tokenError) Error() string { return "no access token could be had" }
@@ -162,7 +162,7 @@ func (p *Provider) newService() (*compute.Service, error) {
 	if err != nil {
 		return nil, provider.Errorf(provider.Invalid, "gce: cannot reach the endpoint: %w", err)
 	}
-	// The context is kept by what refreshes credentials: it must not be that of one call.
+	// The token source keeps this context for refreshes, so it must outlive the call.
 	ctx := context.Background()
 	var transport http.RoundTripper = &noted{base}
 	if !p.config.Spec.GetUnauthenticated() {
@@ -183,11 +183,11 @@ func (p *Provider) newService() (*compute.Service, error) {
 	return service, nil
 }
 
-// chain is what the client library looks for, in this order
+// chain lists where the client library looks for credentials, in order
 // (https://cloud.google.com/docs/authentication/application-default-credentials).
 const chain = "application default credentials: the file that GOOGLE_APPLICATION_CREDENTIALS names, gcloud's application_default_credentials.json, the metadata server"
 
-// credentialsError leaves out the cause: it may quote what the files or the token's issuer hold.
+// credentialsError omits the cause, which may quote credential files or the token issuer's response.
 func credentialsError() error {
 	return provider.Errorf(provider.Unauthorized, "gce: no usable credentials (%s); set GOOGLE_APPLICATION_CREDENTIALS on the servers, "+
 		"run `gcloud auth application-default login` there, or give their hosts a service account", chain)

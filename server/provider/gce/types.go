@@ -14,14 +14,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// families of general purpose, the cheapest first where they are otherwise alike
+// families lists the general-purpose machine families, cheapest first
 // (https://cloud.google.com/compute/docs/general-purpose-machines).
 var families = map[string][]string{
 	"amd64": {"e2", "n4", "n4d", "n2d", "n2", "t2d", "c4d", "c4", "c3d", "c3", "n1"},
 	"arm64": {"n4a", "c4a", "t2a"},
 }
 
-// plain types have no accelerators and local disks: their price is for processors and memory alone.
+// plain matches types without accelerators or local disks, whose price depends only on processors and memory.
 var plain = regexp.MustCompile(`^([a-z0-9]+)-(micro|small|medium|(standard|highmem|highcpu)-[0-9]+)$`)
 
 // offered is how many types are offered to a wish that names none.
@@ -50,7 +50,7 @@ func (p *Provider) types(ctx context.Context, api *compute.Service, zone string)
 	})
 }
 
-// settled reports whether machines of a type cannot move to another host while they run: they end for its maintenance, and start again
+// settled reports whether a type lacks live migration, so that host maintenance restarts its machines
 // (https://cloud.google.com/compute/docs/instances/live-migration-process, limitations).
 func settled(t *compute.MachineType) bool {
 	disks := int64(0)
@@ -64,9 +64,9 @@ func settled(t *compute.MachineType) bool {
 // series reads the generation of a machine series, as 4 of n4-standard-2 and c4a-highcpu-8.
 var series = regexp.MustCompile(`^[a-z]+([0-9]+)`)
 
-// usualDisk is the type of disks of a machine type where none is named, "" for the API's own, pd-standard. From the third generation on
-// machines take none of those, and from the fourth on Hyperdisk alone
-// (https://cloud.google.com/compute/docs/general-purpose-machines, supported disk types of each series).
+// usualDisk returns the default disk type of a machine type, or "" for the API's default, pd-standard. The third generation does
+// not support pd-standard, and later ones support only Hyperdisk (https://cloud.google.com/compute/docs/general-purpose-machines,
+// supported disk types of each series).
 func usualDisk(machineType string) string {
 	generation := 0
 	if m := series.FindStringSubmatch(machineType); m != nil {
@@ -81,7 +81,7 @@ func usualDisk(machineType string) string {
 	return ""
 }
 
-// unfitDisk returns a type of disks that is wanted and that a machine type does not take, or "".
+// unfitDisk returns a requested disk type that the machine type does not support, or "".
 func unfitDisk(machineType string, h *provisionrv1.Hardware) string {
 	for _, d := range append([]*provisionrv1.Disk{h.GetRootDisk()}, h.GetDisks()...) {
 		switch usual := usualDisk(machineType); {
@@ -98,7 +98,8 @@ type typed struct {
 	*compute.MachineType
 }
 
-// hardware returns what fulfils a wish: types in order, each in the zones in order, and why they were chosen where the wish names none.
+// hardware returns the suitable machine types, ordered by type and then by zone. If the wish names no type, why explains the
+// selection.
 func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, zones []string) (fit []typed, why []string, err error) {
 	byZone := map[string]map[string]*compute.MachineType{}
 	all := map[string]*compute.MachineType{}
@@ -155,7 +156,7 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 	return fit, why, nil
 }
 
-// typeIn returns a type in a zone, or nil. Custom types are in no list.
+// typeIn returns a type in a zone, or nil. Custom types are not listed and must be looked up.
 func (p *Provider) typeIn(ctx context.Context, api *compute.Service, zone, name string, listed map[string]*compute.MachineType) (*compute.MachineType, error) {
 	if t := listed[name]; t != nil || !strings.Contains(name, "custom-") {
 		return t, nil
@@ -169,8 +170,8 @@ func (p *Provider) typeIn(ctx context.Context, api *compute.Service, zone, name 
 	})
 }
 
-// price compares types by their size, in that of a GiB of memory: a processor costs about 7.5 of them in all families, and e2 is a quarter
-// cheaper than the others (https://cloud.google.com/compute/vm-instance-pricing). The API itself does not tell prices.
+// price estimates a type's price relative to one GiB of memory: a processor costs about 7.5 in all families, and e2 is a quarter
+// cheaper than the others (https://cloud.google.com/compute/vm-instance-pricing). The API itself has no prices.
 func price(t *compute.MachineType) float64 {
 	sum := 7.5*float64(t.GuestCpus) + float64(t.MemoryMb)/1024
 	if strings.HasPrefix(t.Name, "e2-") {
@@ -179,8 +180,8 @@ func price(t *compute.MachineType) float64 {
 	return sum
 }
 
-// cheapest names the types that look cheapest of those with the processors and the memory: a shared processor, where no number is
-// asked for, then by price and family.
+// cheapest returns the names of the cheapest types that are large enough. Shared-core types come first if no processor count is
+// given; the rest are ordered by estimated price and family.
 func cheapest(all map[string]*compute.MachineType, w *provisionrv1.Wish) []string {
 	h, architecture := w.GetHardware(), architectureOf(w)
 	rank := func(t *compute.MachineType) int {

@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 
-// group is a machine's cgroup. Below it, payload has the machine's own processes and is delegated to its root; aux has its
-// keeper and what the host runs inside for it, for a cgroup with controllers may have no processes of its own.
+// group is a machine's cgroup. Its child payload holds the machine's processes and is delegated to its root user. Its child aux
+// holds the keeper and commands run by the host, because a cgroup that delegates controllers cannot contain processes.
 type group struct{ cgroup.Group }
 
 func (g group) payload() string { return filepath.Join(g.Dir, container.Payload) }
@@ -19,7 +19,7 @@ func (p *Provider) machineCgroup(id string) (group, error) {
 	return group{g}, err
 }
 
-// create makes the directories and sets the limits. The payload is the keeper's to make, at each boot.
+// create creates the cgroup and sets its limits. The keeper creates payload at each boot.
 func (g group) create(l cgroup.Limits) error {
 	if err := g.Create(l); err != nil {
 		return err

@@ -22,7 +22,7 @@ type Config = host.Site
 type Provider struct {
 	config Config
 	log    *slog.Logger
-	// scope marks what is the provider's on the host.
+	// scope marks this provider's resources on the host.
 	scope    string
 	archive  *archive.Archive
 	machines *machines.Store
@@ -31,8 +31,8 @@ type Provider struct {
 
 var _ provider.Provider = (*Provider)(nil)
 
-// New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host except for creating
-// the directories. It fails when not run by root. A host without sources of the Debian archive is found by Prepare and Launch.
+// New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host except for
+// creating the directories. It fails when not run by root. Prepare and Launch detect missing Debian sources.
 func New(config Config) (*Provider, error) {
 	if os.Geteuid() != 0 {
 		return nil, errs.New(errs.Denied, "cannot use the local provider: not root").
@@ -59,7 +59,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, object *provisionrv1.Netwo
 	return p.networks.Ensure(ctx, object)
 }
 
-// Capabilities implements provider.Provider. A launch is over when Launch returns or the server is dead: nothing settles.
+// Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
 }

@@ -41,8 +41,8 @@ const (
 	consolePart  = consoleLimit/3 - 100
 )
 
-// Console implements provider.Provider: what the helpers said, what cloud-init printed, and the end of the journal. It
-// reads them from the machine's overlay, running or not.
+// Console implements provider.Provider. It returns the helpers' output, cloud-init's output and the end of the journal. It reads
+// them from the machine's overlay, running or not.
 func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, error) {
 	dir := p.machineDir(machineID)
 	if _, err := os.Stat(dir); !host.ValidID(machineID) || err != nil {
@@ -74,8 +74,8 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 	return strings.ToValidUTF8(b.String(), "?"), nil
 }
 
-// journal reads the machine's journal with the journalctl of its own root file system, as the machine's own root: an
-// unprivileged user of the host, for a machine may have written anything there.
+// journal reads the machine's journal with the journalctl of its own root file system, running as the machine's root user. That
+// user is unprivileged on the host, because the journal files are untrusted.
 func (p *Provider) journal(ctx context.Context, id string) ([]byte, error) {
 	root, err := os.OpenRoot(container.Upper(p.machineDir(id)))
 	if err != nil {

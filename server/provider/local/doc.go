@@ -1,22 +1,22 @@
 // Package local boots real Debian machines on this host: system containers with systemd as PID 1 and real cloud-init, in
 // namespaces made by package container, on a private bridge with a caching apt proxy and a time server on its gateway.
 //
-// Everything that is made carries the cluster's id: a bridge per network and a veth per machine (by name and alias), the nft
-// table and the cgroup2 directory provisionr-<cluster id>. The rest is below DataDir:
+// Every host resource carries the cluster's id: a bridge per network and a veth per machine (by name and alias), the nft table and
+// the cgroup2 directory provisionr-<cluster id>. The rest is below DataDir:
 //
 //	networks/NAME.json       a network that was ensured, written before its bridge is made
 //	machines/ID/request.json the launch request, committed before anything runs; the directory appears with it
-//	machines/ID/init.json    pid, start time and boot id of the machine's init, written before it is let go, and whether the
-//	                         machine is to run
+//	machines/ID/init.json    pid, start time and boot id of the machine's init, written before it runs, and whether the
+//	                         machine should be running
 //	machines/ID/upper, work  the overlay over the shared root file system
-//	machines/ID/console.log  what the helpers said before init took over
-//	gone/                    ids of terminated machines, which no late launch makes again
+//	machines/ID/console.log  the helpers' output before init took over
+//	gone/                    ids of terminated machines, so that a late launch cannot recreate them
 //	locks/                   one lock per machine, shared by all processes on this DataDir
 //
 // Invariants:
-//   - A machine is a directory in machines/: launched once per id, listed while the directory exists, whatever has crashed.
-//   - A machine has a keeper, a process beside it that starts it again with its disk when it reboots. One that is powered
-//     off, or whose init was killed, is Stopped until it is terminated.
+//   - A machine is a directory in machines/: launched once per id, listed while the directory exists, even after a crash.
+//   - A machine has a keeper, a host process that restarts it with its disk when it reboots. One that is powered off, or whose init
+//     was killed, is Stopped until it is terminated.
 //   - A machine needs no process of the server, and neither cgroup is below the server's. Another Provider on the same DataDir
 //     adopts it by reading the directory. Run starts machines again that were running when the host, or their keeper, ended.
 //   - Disk writes are not synced: a machine's latest writes may be lost if the host crashes.

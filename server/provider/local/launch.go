@@ -18,10 +18,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 
-// startTimeout bounds the making of one container, which takes some tenths of a second.
+// startTimeout bounds the start of a container, which normally takes under a second.
 const startTimeout = 30 * time.Second
 
-// List implements provider.Provider: what has a directory.
+// List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return p.machines.List(ctx, p.instance)
 }
@@ -54,7 +54,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
-	// What an interrupted launch left is removed: its overlay may hold a part of a seed.
+	// Remove the remains of an interrupted launch, whose overlay may hold a partial seed.
 	if err := p.destroy(ctx, id); err != nil {
 		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
@@ -65,7 +65,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	return p.instance(id)
 }
 
-// start makes a machine of which nothing is there.
+// start creates and boots a new machine.
 func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, lower string, seed map[string][]byte) error {
 	request := launch.Request
 	if err := p.machines.Commit(request); err != nil {
@@ -82,7 +82,7 @@ func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, low
 	return p.boot(ctx, spec, request.GetHardware())
 }
 
-// spec says how a machine is started that has its seed.
+// spec returns the container specification of a machine, without the seed.
 func (p *Provider) spec(request *provisionrv1.LaunchRequest, lower string) (container.Spec, error) {
 	id := request.GetMachineId()
 	group, err := p.machineCgroup(id)
@@ -114,7 +114,7 @@ func (p *Provider) boot(ctx context.Context, spec container.Spec, hardware *prov
 	if err != nil {
 		return err
 	}
-	// A caller that gives up must not leave a half: making a container is short.
+	// Ignore cancellation, which would leave a half-started container. Starting is quick.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
 	return errors.Join(container.Start(ctx, spec, aux, console), console.Close())

@@ -22,10 +22,9 @@ func (p *Provider) linkName(id string) string {
 	return "pvm" + host.Digest("veth", p.config.ClusterID, id)
 }
 
-// providerID is the provider's own name of a machine.
 func providerID(machine string) string { return "local/" + machine }
 
-// instance reads the state of a machine from its directory. fs.ErrNotExist says that there is none.
+// instance reads the state of a machine from its directory. It returns fs.ErrNotExist if there is no such machine.
 func (p *Provider) instance(id string) (provider.Instance, error) {
 	request, err := p.machines.Request(id)
 	if err != nil {
@@ -33,7 +32,7 @@ func (p *Provider) instance(id string) (provider.Instance, error) {
 	}
 	instance := provider.Instance{MachineID: id, ProviderID: providerID(id), State: provider.Stopped}
 	if instance.Address, err = netip.ParseAddr(request.GetAddress()); err != nil {
-		return instance, nil // a half state of Terminate: it is there, and has to go
+		return instance, nil // partly removed; listed so that Terminate is repeated
 	}
 	recorded, alive, err := p.recorded(id)
 	switch {
@@ -45,12 +44,12 @@ func (p *Provider) instance(id string) (provider.Instance, error) {
 	case alive:
 		instance.State = provider.Running
 	case recorded.On:
-		instance.State = provider.Starting // again
+		instance.State = provider.Starting // rebooting or about to be restarted
 	}
 	return instance, nil
 }
 
-// recorded reads what is recorded of a machine and whether its init runs; fs.ErrNotExist says that none was started.
+// recorded returns a machine's record and whether its init is running. It returns fs.ErrNotExist if the machine was never started.
 func (p *Provider) recorded(id string) (s container.State, alive bool, err error) {
 	if s, err = container.Record(p.machineDir(id)); err != nil {
 		return s, false, err

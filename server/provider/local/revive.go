@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/host/process"
 )
 
-// abandoned says whether a machine is to run and neither it nor its keeper does.
+// abandoned reports whether a machine should be running although both its init and its keeper are gone.
 func (p *Provider) abandoned(id string) bool {
 	recorded, alive, err := p.recorded(id)
 	if err != nil || alive || !recorded.On {

@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/host/rootfs"
 )
 
-// Prepare returns the path of the root file system of machines whose pool names no operating system and builds it when there is
-// none: one to two minutes, with lines to Config.Progress. Concurrent calls, also of other processes, build once.
+// Prepare returns the path of the default root file system, building it if needed. A build takes one to two minutes and reports to
+// Archive.Progress. Concurrent calls share one build, even across processes.
 func (p *Provider) Prepare(ctx context.Context) (string, error) {
 	return p.rootfs(ctx, rootfs.Default())
 }
@@ -19,10 +19,10 @@ func (p *Provider) rootfs(ctx context.Context, release rootfs.Release) (string, 
 	return p.archive.Build(ctx, filepath.Join(p.config.Archive.CacheDir, "rootfs"), rootfs.Container(release))
 }
 
-// Run serves on the gateways of all networks, present and future, until ctx ends: the package proxy and the time. Networks
-// that it finds in DataDir are recreated first, and machines that were running are started again: this restores everything after the
-// host has booted. A service that cannot listen is tried again every ten seconds. Run also builds the root file system when there is
-// none, because a Launch may have less time than that takes.
+// Run serves the package proxy and NTP on every network's gateway until ctx ends. Networks that it finds in DataDir are recreated
+// first, and machines that were running are started again: this restores everything after the host has booted. A service that
+// cannot listen is tried again every ten seconds. Run also builds the root file system when there is none, because a Launch may
+// have less time than that takes.
 func (p *Provider) Run(ctx context.Context) error {
 	proxy, err := p.archive.Proxy()
 	if err != nil {

@@ -11,8 +11,8 @@ func (p *Provider) destroy(ctx context.Context, id string) error {
 	return p.machines.Destroy(ctx, p.scope, id, p.linkName(id))
 }
 
-// Cleanup removes everything that this provider made on the host, and DataDir: machines, links, rules, cgroups, and the
-// switch for forwarding. It needs no running server, but none may be running. It may be repeated.
+// Cleanup removes the provider's machines, links, rules, cgroups and DataDir, and restores the host's sysctls. It is idempotent. No
+// server may be running.
 func (p *Provider) Cleanup(ctx context.Context) error {
 	return p.machines.Cleanup(ctx, p.scope, p.networks, func(ctx context.Context, id string) error { return p.Terminate(ctx, id, "") })
 }

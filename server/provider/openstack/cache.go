@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// cacheTime is how long images, flavors and zones are remembered: they change by hand, rarely.
+// cacheTime is how long images, flavors and zones are cached. They rarely change.
 const cacheTime = 5 * time.Minute
 
-// cached remembers what changes rarely. Its zero value is empty. The value is shared: nobody changes it.
+// cached holds one value for cacheTime. The zero value is empty. Callers must not modify the value.
 type cached[T any] struct {
 	mu    sync.Mutex
 	value T
 	until time.Time
 }
 
-// get returns the value, and fetches it when it is missing, old, or not wanted as it is: a name that is not found may be
-// new. Two at once may both fetch.
+// get returns the value, fetching it if it has expired or enough rejects it, since a missing name may be new. Concurrent callers
+// may each fetch.
 func (c *cached[T]) get(ctx context.Context, enough func(T) bool, fetch func(context.Context) (T, error)) (T, error) {
 	c.mu.Lock()
 	value, until := c.value, c.until
@@ -42,7 +42,7 @@ type keyed struct {
 }
 
 type turn struct {
-	// room for one holder
+	// room holds one element while the lock is held.
 	room  chan struct{}
 	users int
 }
@@ -76,7 +76,7 @@ func (k *keyed) lock(ctx context.Context, key string) (unlock func(), err error)
 	}
 }
 
-// lingering returns a context that outlives ctx by d: what was sent cannot be unsent, so its answer is worth waiting for.
+// lingering returns a context that outlives ctx by d, so that the response to a request already sent can still be read.
 func lingering(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var mu sync.Mutex

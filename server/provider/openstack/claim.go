@@ -19,23 +19,24 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Nova has no idempotency token, so the right to create a machine's server is a thing that Neutron makes only once: a port
-// with the machine's address. Whoever has made it creates the server. Whoever finds it without a server may follow only
-// when that launch cannot be under way any more, and takes it over by a conditional update.
+// Nova has no idempotency token, so a launch first claims the machine by creating a Neutron port with its address, which can
+// succeed only once. The launch that created the port creates the server. A launch that finds a port without a server waits until
+// the claim expires, then takes it over with a conditional update.
 //
-// In a network of another project nobody but that chooses addresses (neutron/conf/policies/port.py). There the oldest port of the machine
-// is the claim: whoever finds an older one than its own deletes the own one. Two launches within a moment may both take theirs for the
-// oldest; Prune leaves one of their servers.
+// In a shared network only the owning project may choose addresses (neutron/conf/policies/port.py). There the machine's oldest port
+// is the claim, and a launch that finds an older port deletes its own. Two simultaneous launches may both win; Prune then deletes
+// one server.
 
-// claimWindow is how long after a claim a request to create its server may still be under way, in the cloud or in front
-// of it: as long as we, or a proxy, wait for its answer.
+// claimWindow is how long after a claim the request to create its server may still be in flight: the timeout of this client or a
+// proxy.
 const claimWindow = callTimeout
 
-// claimed begins the owner of a port between claim and server. Nova replaces it when it plugs the port in, and empties it
-// when it deletes the server.
+// claimed is the prefix of a claimed port's device owner. Nova replaces the owner when it attaches the port, and clears it when it
+// deletes the server.
 const claimed = "provisionr:launch-"
 
-// portBody is what claims: the description and the address are part of the creation, so no port is ever without an owner.
+// portBody returns the request that creates the claim. It includes description and address, so the port is identifiable from the
+// start.
 func (p *Provider) portBody(r *provisionrv1.LaunchRequest) ports.CreateOpts {
 	choice := r.GetChoice()
 	opts := ports.CreateOpts{
@@ -64,7 +65,7 @@ func hardwareAddress(cluster, machineID string) string {
 	return net.HardwareAddr{0x02 | sum[0]&0xfc, sum[1], sum[2], sum[3], sum[4], sum[5]}.String()
 }
 
-// claim returns the machine's port with the right to create its server. found are the machine's ports.
+// claim creates or takes over the machine's port, which entitles the caller to create the server. found holds the existing ports.
 func (p *Provider) claim(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, found []ports.Port) (*ports.Port, error) {
 	if len(found) > 0 {
 		return p.takeOver(ctx, s, r, &found[0])
@@ -86,10 +87,10 @@ func (p *Provider) claim(ctx context.Context, s *session, r *provisionrv1.Launch
 	return port, nil
 }
 
-// refusedByPolicy is Neutron's type of error for what a user may not say.
+// refusedByPolicy is Neutron's error type for a field that the user may not set.
 const refusedByPolicy = "PolicyNotAuthorized"
 
-// claimShared makes a port whose addresses are left to Neutron: in the subnets that the choice names where that is allowed.
+// claimShared creates a port with addresses chosen by Neutron, in the choice's subnets if the policy allows that.
 func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) (*ports.Port, error) {
 	body := p.portBody(r)
 	body.MACAddress = ""
@@ -115,7 +116,7 @@ func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.
 	return nil, busy(0, "another launch of machine %s is under way", r.GetMachineId())
 }
 
-// tagPort gives the port the tags that it cannot be created with. They are for people; name and description are what counts.
+// tagPort tags a port, which is not possible at creation. The tags are informational; name and description identify the port.
 func (p *Provider) tagPort(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	tags := append(p.tags(r), labelTags(r.GetLabels())...)
 	if !slices.ContainsFunc(tags, func(t string) bool { return !slices.Contains(port.Tags, t) }) {
@@ -123,12 +124,12 @@ func (p *Provider) tagPort(ctx context.Context, s *session, r *provisionrv1.Laun
 	}
 	_, err := attributestags.ReplaceAll(ctx, s.network, "ports", port.ID, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
 	if missing(err) {
-		return nil // a cloud without the extension, or no port: Nova says so next
+		return nil // tags are unsupported, or the port is gone and Nova will report that
 	}
 	return fail(err, "tagging a port")
 }
 
-// errBusy is the cause of an error that says that another launch of the machine may be about to create its server.
+// errBusy means that another launch of the machine may be about to create its server.
 var errBusy = errors.New("another launch is under way")
 
 func busy(after time.Duration, format string, args ...any) error {
@@ -144,7 +145,7 @@ func definite(err error) error {
 	return err
 }
 
-// taken reports the address's owner. A port of this machine belongs to a concurrent launch.
+// taken returns an error that names the holder of the machine's address. A port of the same machine indicates a concurrent launch.
 func (p *Provider) taken(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
 	opts := ports.ListOpts{NetworkID: r.GetChoice().GetNetwork()}
 	what := "hardware address " + hardwareAddress(p.cluster, r.GetMachineId())
@@ -179,7 +180,7 @@ func owner(port *ports.Port) string {
 	return port.DeviceOwner
 }
 
-// takeOver makes the claim of an earlier launch this one's.
+// takeOver takes over the expired claim of an earlier launch.
 func (p *Provider) takeOver(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, found *ports.Port) (*ports.Port, error) {
 	if a := r.GetAddress(); a != "" && !slices.ContainsFunc(found.FixedIPs, func(ip ports.IP) bool { return ip.IPAddress == a }) {
 		return nil, provider.Errorf(provider.Unknown, "openstack: port %s of the machine does not have address %s", found.ID, a)
@@ -203,10 +204,10 @@ func (p *Provider) takeOver(ctx context.Context, s *session, r *provisionrv1.Lau
 	return taken, nil
 }
 
-// remaining is how long the claim that the port shows may still be at work, by the cloud's own clock.
+// remaining returns how long a port's claim remains valid, by the cloud's clock.
 func remaining(port *ports.Port, h http.Header) time.Duration {
 	if port.DeviceID != "" {
-		// Its server is gone, or it would have been found: Nova is about to let go of the port.
+		// The server was not found, so it is gone and Nova is about to detach the port.
 		return 0
 	}
 	if !strings.HasPrefix(port.DeviceOwner, claimed) {
@@ -219,8 +220,7 @@ func remaining(port *ports.Port, h http.Header) time.Duration {
 	return min(max(claimWindow-now.Sub(port.UpdatedAt), 0), claimWindow)
 }
 
-// release says that the claim's launch has ended without a server, so that the next need not wait. It is not needed: claims
-// end by themselves.
+// release gives up a claim, so that the next launch need not wait. Failure is harmless, because claims expire.
 func (p *Provider) release(ctx context.Context, s *session, found *ports.Port) {
 	port, err := ports.Get(ctx, s.network, found.ID).Extract()
 	if err == nil && port.DeviceID == "" && strings.HasPrefix(port.DeviceOwner, claimed) {

@@ -15,7 +15,7 @@ const (
 	consoleLines = 1000
 )
 
-// Console returns the tail of the server's console log, or why Nova has given the server up.
+// Console returns the tail of the server's console log, or Nova's fault message for a failed server.
 func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, error) {
 	s, err := p.open(ctx)
 	if err != nil {
@@ -34,7 +34,7 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 	}
 	text, err := servers.ShowConsoleOutput(ctx, s.compute, server.ID, servers.ShowConsoleOutputOpts{Length: consoleLines}).Extract()
 	switch code(err) {
-	case http.StatusNotFound: // the server ended a moment ago, or its console has never begun
+	case http.StatusNotFound: // the server was just deleted, or never had a console
 		return "", provider.Errorf(provider.NotFound, "openstack: server %s has no console output", server.ID)
 	case http.StatusConflict:
 		return "", provider.Errorf(provider.Unknown, "openstack: server %s has no console output yet", server.ID)

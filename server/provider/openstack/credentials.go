@@ -14,12 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// access is what is needed to log in.
+// access holds the credentials and endpoint options for a login.
 type access struct {
 	auth     gophercloud.AuthOptions
 	endpoint gophercloud.EndpointOpts
 	tls      *tls.Config
-	// chain says where it was looked for, for errors.
+	// chain describes where they were looked for, for error messages.
 	chain string
 }
 
@@ -63,7 +63,7 @@ func (a *access) refused(why string) error {
 		a.chain, why)
 }
 
-// complete says what is missing before Keystone would, less clearly.
+// complete reports missing credentials more clearly than Keystone would.
 func (a *access) complete() error {
 	o := a.auth
 	switch {
@@ -137,7 +137,7 @@ func (a *access) fromEnvironment(getenv func(string) string) error {
 	return nil
 }
 
-// trust has only these certificates trusted.
+// trust replaces the trusted root certificates.
 func (a *access) trust(pem []byte, from string) error {
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {

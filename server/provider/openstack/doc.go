@@ -10,18 +10,19 @@
 //	security group    named provisionr-CLUSTER-POOL, described as provisionr-cluster=CLUSTER
 //
 // Invariants:
-//   - Nova has no idempotency token. Neutron is asked first for a port with the machine's address, which it makes only once;
-//     the caller that created the port creates the server. A port that is found without a server is taken over by a conditional update,
-//     and only when no request of an earlier launch can be under way any more. Duplicates by metadata are all listed, for Prune.
-//   - Addresses are assigned by Provisionr (a managed network): the network belongs to the project, and its cidr should be
-//     apart from the subnet's allocation pools. Without an address the claim is a hardware address.
+//   - Nova has no idempotency token. A launch first creates a Neutron port with the machine's address, which can succeed only once;
+//     the caller that created the port creates the server. A port that is found without a server is taken over by a conditional
+//     update, and only when no request of an earlier launch can still be in flight. Duplicates by metadata are all listed, for
+//     Prune.
+//   - Addresses are assigned by Provisionr (a managed network): the network belongs to the project, and its cidr should lie outside
+//     the subnet's allocation pools. Without an address the claim is a hardware address.
 //   - A launch is reported as refused (no capacity, quota, invalid) only if it left no resources. A server that never found a host is
 //     deleted again.
 //   - A launch that has begun to change something outlives its caller by some seconds: sent requests cannot be withdrawn.
 //   - A launch of a machine and attempt whose server was deleted is refused while Nova remembers it, 24 hours at most.
 //   - A machine is absent only if neither Nova nor Neutron has it. A server missing from a list, for example because its cell is down,
 //     is found through its port; if that lookup fails, the whole list fails.
-//   - Every call waits for the limiter, in the HTTP transport. Nothing is retried but a call whose token had expired, once.
+//   - Every call waits for the limiter, in the HTTP transport. Only a call whose token has expired is retried, once.
 //   - Credentials are read at the first call, from clouds.yaml and secure.yaml or the OS_ variables.
 //
 // OpenStack announces neither maintenance nor the end of a server: instances never have a notice. There is no spot capacity.
@@ -38,6 +39,6 @@
 //   - Kept disks: the suite's cases about them run against a small Nova and Cinder in memory, in TestKeptDisks.
 //   - What a guest sees: user-data, config drive, console text, packets through ports, groups and floating IPs.
 //
-// The suite's lost answers, throttling and server errors are made in the provider's transport; quota, capacity, duplicates and
+// The suite's lost answers, throttling and server errors are injected in the provider's transport; quota, capacity, duplicates and
 // leftovers are real.
 package openstack

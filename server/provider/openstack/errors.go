@@ -16,10 +16,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// maxMessage bounds what is repeated of an answer, in bytes.
+// maxMessage bounds a quoted error message, in bytes.
 const maxMessage = 512
 
-// fail makes the error of a call that went wrong. What is repeated of the answer is only its message.
+// fail converts a gophercloud error to a provider error. It quotes only the message of the response.
 func fail(err error, doing string) error {
 	if err == nil {
 		return nil
@@ -52,7 +52,7 @@ func is(err, target error) error {
 	return nil
 }
 
-// answer returns the cloud's answer that err stands for.
+// answer returns the HTTP response in err, if any.
 func answer(err error) (gophercloud.ErrUnexpectedResponseCode, bool) {
 	var response gophercloud.ErrUnexpectedResponseCode
 	if errors.As(err, &response) {
@@ -65,20 +65,20 @@ func answer(err error) (gophercloud.ErrUnexpectedResponseCode, bool) {
 	return response, false
 }
 
-// code is the HTTP status that err stands for, or 0.
+// code returns the HTTP status in err, or 0.
 func code(err error) int {
 	response, _ := answer(err)
 	return response.Actual
 }
 
-// neutronType is the type of a Neutron error, as IpAddressAlreadyAllocated; empty for all else.
+// neutronType returns the type of a Neutron error, such as IpAddressAlreadyAllocated, or "".
 func neutronType(err error) string {
 	response, _ := answer(err)
 	kind, _ := parse(response.Body)
 	return kind
 }
 
-// kindOf reads an answer as the "Faults" and "Response codes" sections of the compute and network API references say.
+// kindOf classifies a response according to the "Faults" and "Response codes" sections of the compute and network API references.
 func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.Kind, string) {
 	kind, message := parse(r.Body)
 	if message == "" {
@@ -90,7 +90,7 @@ func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.Kind, string) {
 	case http.StatusTooManyRequests, 498:
 		return provider.RateLimited, message
 	case http.StatusRequestEntityTooLarge:
-		// Nova answered a quota with 413 until 2014 and a rate limit until 2016; proxies still do.
+		// Nova used 413 for quota errors until 2014 and for rate limits until 2016; proxies still do.
 		switch {
 		case quota && r.ResponseHeader.Get("Retry-After") == "":
 			return provider.QuotaExceeded, message
@@ -157,5 +157,5 @@ func retryAfter(h http.Header) time.Duration {
 	return 0
 }
 
-// missing reports whether the error says that the very thing that was asked for does not exist.
+// missing reports whether err is a 404 response.
 func missing(err error) bool { return code(err) == http.StatusNotFound }

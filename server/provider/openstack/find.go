@@ -10,7 +10,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/pagination"
 )
 
-// pages collects all pages of a list. Nothing is returned with an error: what is incomplete is of no use.
+// pages collects all pages of a list. It returns no partial result.
 func pages[T any](ctx context.Context, pager pagination.Pager, extract func(pagination.Page) ([]T, error)) ([]T, error) {
 	var all []T
 	err := pager.EachPage(ctx, func(_ context.Context, page pagination.Page) (bool, error) {
@@ -24,8 +24,8 @@ func pages[T any](ctx context.Context, pager pagination.Pager, extract func(pagi
 	return all, nil
 }
 
-// servers lists the cluster's servers, or those of one machine. The cloud filters by tag where it can; what decides is the
-// metadata, as an API that does not know the filter ignores it.
+// servers lists the cluster's servers, or those of one machine. It filters by tag if supported, but always checks the metadata,
+// because Nova ignores unknown filters.
 func (p *Provider) servers(ctx context.Context, s *session, machineID string) ([]servers.Server, error) {
 	opts := servers.ListOpts{Limit: listPage}
 	if s.tags {
@@ -63,11 +63,11 @@ type traces struct {
 	ports   []ports.Port
 }
 
-// find looks for all there is of a machine: by tag, by the port's name, and by what is plugged into the port.
+// find returns a machine's ports, and the servers that have its tag or are attached to those ports.
 func (p *Provider) find(ctx context.Context, s *session, machineID string) (traces, error) {
 	var t traces
 	var err error
-	// The port first: it is made before its server, so a server that is made meanwhile is found by it or by its tag.
+	// List ports first. A port is created before its server, so a concurrent new server is found by its port or its tag.
 	if t.ports, err = p.ports(ctx, s, machineID); err != nil {
 		return t, err
 	}
@@ -93,8 +93,8 @@ func (p *Provider) find(ctx context.Context, s *session, machineID string) (trac
 	return t, nil
 }
 
-// plugged returns the server that the port belongs to, or nil. Lists leave out servers of a cell that does not answer;
-// asked for by its id, such a server is an error, not absent.
+// plugged returns the server that the port belongs to, or nil. Lists omit the servers of an unreachable cell, whereas this lookup
+// fails for them.
 func (p *Provider) plugged(ctx context.Context, s *session, port *ports.Port) (*servers.Server, error) {
 	if port.DeviceID == "" {
 		return nil, nil
@@ -109,7 +109,7 @@ func (p *Provider) plugged(ctx context.Context, s *session, port *ports.Port) (*
 	return server, nil
 }
 
-// main is the server that the machine's port belongs to, else the oldest. It is nil when there is none.
+// main returns the server attached to one of the ports, and that port; otherwise the oldest of each. Either may be nil.
 func (t traces) main() (*servers.Server, *ports.Port) {
 	for n := range t.ports {
 		for m := range t.servers {
@@ -129,7 +129,7 @@ func (t traces) main() (*servers.Server, *ports.Port) {
 	return server, port
 }
 
-// absentOr turns the absence of what is deleted into success.
+// absentOr classifies err, treating a 404 as success.
 func absentOr(err error, doing string) error {
 	if missing(err) {
 		return nil
@@ -137,8 +137,8 @@ func absentOr(err error, doing string) error {
 	return fail(err, doing)
 }
 
-// finished reports whether the cloud has answered that it did nothing: a refusal, or a server error of the service itself,
-// whose work is over with the answer. A proxy's 502 or 504 says nothing of what goes on behind it.
+// finished reports whether the service has finished processing a failed request. After a proxy's 502 or 504 it may still be
+// working.
 func finished(err error) bool {
 	response, ok := answer(err)
 	return ok && response.Actual != 502 && response.Actual != 504

@@ -21,7 +21,7 @@ import (
 // groupName is the name of a pool's security group.
 func (p *Provider) groupName(pool string) string { return "provisionr-" + p.cluster + "-" + pool }
 
-// allGroups lists the cluster's groups by pool, oldest first. More than one has the pool where two made it at once.
+// allGroups lists the cluster's groups by pool, oldest first. Concurrent creation can leave a pool with several.
 func (p *Provider) allGroups(ctx context.Context, s *session) (map[string][]groups.SecGroup, error) {
 	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: p.ours(), Limit: listPage}), groups.ExtractGroups)
 	if err != nil {
@@ -78,8 +78,8 @@ func (p *Provider) furtherGroups(ctx context.Context, s *session, names []string
 	return slices.Compact(ids), nil
 }
 
-// EnsureFirewall makes the pool's security group, and those that it names, and gives it exactly these rules: new rules come
-// before old ones go, so that what both allow is never cut off.
+// EnsureFirewall implements provider.FirewallGroups. New rules are added before old ones are removed, so that traffic allowed by
+// both is not interrupted.
 func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewall) error {
 	s, err := p.open(ctx)
 	if err != nil {
@@ -128,7 +128,7 @@ func named(firewall provider.Firewall) []string {
 	return pools
 }
 
-// makeGroup makes the pool's group. Neutron allows two of one name: who finds an older one after that deletes the own one.
+// makeGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
 func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (groups.SecGroup, error) {
 	made, err := groups.Create(ctx, s.network, groups.CreateOpts{Name: p.groupName(pool), Description: p.ours()}).Extract()
 	if err != nil {
@@ -162,7 +162,7 @@ func (p *Provider) tagGroup(ctx context.Context, s *session, firewall provider.F
 	p.tagFor(ctx, s, "security-groups", group.ID, wanted)
 }
 
-// tagFor tags something of Neutron for people: nothing hangs on it, and a cloud may not have tags.
+// tagFor sets informational tags on a Neutron resource. It ignores failures, because a cloud may not support tags.
 func (p *Provider) tagFor(ctx context.Context, s *session, kind, id string, tags []string) {
 	_, err := attributestags.ReplaceAll(ctx, s.network, kind, id, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
 	if err != nil {
@@ -170,7 +170,7 @@ func (p *Provider) tagFor(ctx context.Context, s *session, kind, id string, tags
 	}
 }
 
-// PlanFirewall says what EnsureFirewall would change.
+// PlanFirewall implements provider.FirewallGroups.
 func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall) ([]string, error) {
 	s, err := p.open(ctx)
 	if err != nil {
@@ -184,7 +184,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall)
 	for _, pool := range named(firewall) {
 		if _, ok := there[pool]; !ok {
 			lines = append(lines, "create security group "+p.groupName(pool))
-			// Its rules must not look like those from anywhere.
+			// Use a placeholder id: a rule with an empty source group would mean "from anywhere".
 			there[pool] = groups.SecGroup{ID: "new/" + pool}
 		}
 	}
@@ -202,7 +202,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall)
 	for _, r := range extra {
 		lines = append(lines, "remove "+read(r).text(pools))
 	}
-	// A rule from a pool is one for each IP version.
+	// A rule whose source is a pool appears once per IP version.
 	seen := map[string]bool{}
 	return slices.DeleteFunc(lines, func(line string) bool {
 		again := seen[line]
@@ -241,7 +241,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 		return err
 	}
 	for _, group := range all[pool] {
-		// First the question, so that a group that stays keeps the rules that name it.
+		// Check for users first, so that rules referring to the group survive if it cannot be deleted.
 		used, err := pages(ctx, ports.List(s.network, ports.ListOpts{SecurityGroups: []string{group.ID}}), ports.ExtractPorts)
 		if err != nil {
 			return fail(err, "listing the ports of group "+group.Name)
@@ -272,7 +272,7 @@ func inUse(group, by string) error {
 	return provider.Errorf(provider.Unknown, "openstack: security group %s is still used by %s", group, by)
 }
 
-// forget deletes the rules of a group that name another.
+// forget deletes the rules of a group whose source is the named group.
 func (p *Provider) forget(ctx context.Context, s *session, group groups.SecGroup, named string) error {
 	var failed error
 	for _, r := range group.Rules {

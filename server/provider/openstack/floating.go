@@ -31,7 +31,7 @@ func (p *Provider) floating(ctx context.Context, s *session, machineID string) (
 	}), nil
 }
 
-// expose gives the machine's port a floating IP where the machine is to have one.
+// expose gives the machine's port a floating IP if the request asks for one.
 func (p *Provider) expose(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	if r.GetPublicAddress() != "" && port != nil {
 		return p.fix(ctx, s, r, port)
@@ -69,7 +69,7 @@ func (p *Provider) reserved(ctx context.Context, s *session, address string) (*f
 	return nil, nil
 }
 
-// checkAddresses refuses addresses that are none of the project's floating IPs.
+// checkAddresses rejects floating IPs that the project does not own.
 func (p *Provider) checkAddresses(ctx context.Context, s *session, wanted []string) error {
 	for _, address := range wanted {
 		ip, err := p.reserved(ctx, s, address)
@@ -83,7 +83,7 @@ func (p *Provider) checkAddresses(ctx context.Context, s *session, wanted []stri
 	return nil
 }
 
-// fix gives the machine's port its reserved address. It leaves the port by itself when that is deleted.
+// fix associates the machine's reserved floating IP with its port. Neutron disassociates it when the port is deleted.
 func (p *Provider) fix(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	ip, err := p.reserved(ctx, s, r.GetPublicAddress())
 	switch {

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// buildTime is how long to wait for Nova to build a server that is to have disks: the image may have to be copied.
+	// buildTime is how long to wait for a server's build before attaching disks. Nova may have to copy the image.
 	buildTime = 4 * time.Minute
 	// diskTime is how long making, growing and attaching a disk may take.
 	diskTime = time.Minute
 )
 
-// until asks again and again until the answer is yes. What takes longer than most is an Unknown error.
+// until polls done until it returns true or fails. A timeout is an Unknown error.
 func (p *Provider) until(ctx context.Context, most time.Duration, what string, done func() (bool, error)) error {
 	deadline := time.Now().Add(most)
 	for wait := p.poll; ; wait = min(2*wait, placePollMost) {
@@ -40,8 +40,8 @@ func (p *Provider) until(ctx context.Context, most time.Duration, what string, d
 	}
 }
 
-// atBoot are the disks that a server is created with. From the first on that outlives it, they are attached later, in order: a
-// guest numbers new disks as they come.
+// atBoot returns how many data disks are created with the server. The first kept disk and all after it are attached later, in
+// order, because the guest numbers disks as they appear.
 func atBoot(r *provisionrv1.LaunchRequest) int {
 	if len(r.GetKeptDisks()) == 0 {
 		return len(r.GetHardware().GetDisks())
@@ -49,10 +49,10 @@ func atBoot(r *provisionrv1.LaunchRequest) int {
 	return int(slices.Min(r.GetKeptDisks())) - 1
 }
 
-// furnish gives the machine's server the disks that it was not created with. An earlier call may have done a part of it.
+// furnish attaches the disks that were not created with the server. It resumes the work of an interrupted call.
 func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionrv1.LaunchRequest, id string) error {
 	var server *servers.Server
-	// A volume cannot be attached before (API reference, "Attach a volume to an instance": 409).
+	// A volume cannot be attached during the build (API reference, "Attach a volume to an instance": 409).
 	err := p.until(ctx, buildTime, "building server "+id, func() (bool, error) {
 		var err error
 		server, err = servers.Get(ctx, s.compute, id).Extract()
@@ -83,9 +83,9 @@ func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionr
 	return nil
 }
 
-// makeDisk makes a disk that a complete list does not have. Cinder has no idempotency token, and a launch of the machine by a leader
-// that was deposed may do the same at the same moment. So all look again once theirs is made, and agree on one; whoever has made
-// another deletes it, which Cinder refuses for a volume in use.
+// makeDisk creates a missing disk. Cinder has no idempotency token, and a deposed leader may create the same disk concurrently.
+// Each caller therefore lists the volumes afterwards, picks the same winner, and deletes its own volume if that lost. Cinder
+// refuses to delete a volume in use.
 func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, n int, server *servers.Server) (*volumes.Volume, error) {
 	disk := r.GetHardware().GetDisks()[n-1]
 	opts := volumes.CreateOpts{
@@ -126,7 +126,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	return &first, err
 }
 
-// used is 1 for a volume that somebody has begun to attach, else 0.
+// used returns 1 for a volume that is attached or being attached, otherwise 0.
 func used(v volumes.Volume) int {
 	if slices.Contains([]string{"creating", "available", "error"}, v.Status) {
 		return 0
@@ -134,8 +134,8 @@ func used(v volumes.Volume) int {
 	return 1
 }
 
-// attach waits until a server has a volume, which is grown before where it is too small. The states are those of Cinder's API
-// reference, "Volumes"; Nova reserves the volume before it answers, so it is not asked twice.
+// attach grows a volume if needed, attaches it and waits for the result. The states are those of Cinder's API reference, "Volumes";
+// Nova reserves the volume before it answers, so the attach is not requested twice.
 func (p *Provider) attach(ctx context.Context, s *session, v *volumes.Volume, gib int, serverID string) error {
 	return p.until(ctx, diskTime, "attaching volume "+v.ID, func() (bool, error) {
 		now, err := volumes.Get(ctx, s.volume, v.ID).Extract()
@@ -151,7 +151,7 @@ func (p *Provider) attach(ctx context.Context, s *session, v *volumes.Volume, gi
 			if by != nil {
 				err = held(now, by)
 			}
-			return false, err // nil while a server that is gone lets go of it
+			return false, err // nil while the volume detaches from a deleted server
 		case now.Status == "available" && now.Size < gib:
 			err = volumes.ExtendSize(ctx, s.volume, v.ID, volumes.ExtendSizeOpts{NewSize: gib}).ExtractErr()
 			return false, fail(err, "growing volume "+v.ID)

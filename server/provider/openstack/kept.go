@@ -16,10 +16,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// A kept disk is a volume whose metadata names cluster, slot and number, and no machine. Cinder takes metadata with the creation
-// and lists from its database, so what an earlier call has made is in the next list.
+// A kept disk is a volume whose metadata names cluster, slot and number, and no machine. Cinder stores metadata at creation and its
+// lists are consistent, so a retry always finds the volume.
 
-// diskMetadata is what a new disk carries: the pool's labels and its mark.
+// diskMetadata returns the metadata of a new disk: the pool's labels and the disk's identity.
 func (p *Provider) diskMetadata(r *provisionrv1.LaunchRequest, n int) map[string]string {
 	all := map[string]string{}
 	for key, value := range r.GetLabels() {
@@ -29,7 +29,7 @@ func (p *Provider) diskMetadata(r *provisionrv1.LaunchRequest, n int) map[string
 	return all
 }
 
-// diskMark is the metadata of a disk of the request, by its number in hardware.disks, that tells it from others.
+// diskMark returns the metadata that identifies disk n of hardware.disks.
 func (p *Provider) diskMark(r *provisionrv1.LaunchRequest, n int) map[string]string {
 	mark := map[string]string{keyCluster: p.cluster, keyPool: r.GetPool(), keySlot: r.GetSlot(), keyDisk: itoa(n)}
 	if !slices.Contains(r.GetKeptDisks(), uint32(n)) {
@@ -62,7 +62,7 @@ func (p *Provider) marked(ctx context.Context, s *session, want map[string]strin
 // kept reports whether a volume of the cluster outlives its machines.
 func kept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
 
-// one returns the volume with the mark, or nil. Which of two it is, only a person can say.
+// one returns the volume with this identity, or nil. Two matches are an error for an operator to resolve.
 func one(all []volumes.Volume, mark map[string]string) (*volumes.Volume, error) {
 	var found *volumes.Volume
 	for n := range all {
@@ -79,7 +79,7 @@ func one(all []volumes.Volume, mark map[string]string) (*volumes.Volume, error) 
 	return found, nil
 }
 
-// holder returns the server that has a volume, or nil. Servers in known need not be asked for.
+// holder returns the server that a volume is attached to, or nil. Servers in known are not looked up again.
 func (p *Provider) holder(ctx context.Context, s *session, v *volumes.Volume, known []servers.Server) (*servers.Server, error) {
 	for _, a := range v.Attachments {
 		if n := slices.IndexFunc(known, func(server servers.Server) bool { return server.ID == a.ServerID }); n >= 0 {
@@ -104,7 +104,7 @@ func held(v *volumes.Volume, by *servers.Server) error {
 		v.Metadata[keyDisk], v.Metadata[keySlot], v.ID, by.ID, cmp.Or(by.Metadata[keyMachine], "of nobody here"))
 }
 
-// near refuses a launch whose disks another machine has, before anything is made, and has the server created where they are.
+// near sets the request's zone to that of the slot's kept disks. It returns Held if another machine has one of them.
 func (p *Provider) near(ctx context.Context, s *session, request provider.LaunchRequest) (provider.LaunchRequest, error) {
 	r := request.Request
 	if len(r.GetKeptDisks()) == 0 {
@@ -148,8 +148,8 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 	return request, nil
 }
 
-// bound reports whether a volume binds its machines to its zone: so it is taken to be where Cinder has all of Nova's zones.
-// Elsewhere the zones of the two have nothing to do with each other, and Nova attaches across them (nova.conf, cross_az_attach).
+// bound reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
+// two sets of zones are unrelated, and Nova attaches across them (nova.conf, cross_az_attach).
 func (p *Provider) bound(ctx context.Context, s *session) (bool, error) {
 	some := func([]string) bool { return true }
 	own, err := p.serverZones(ctx, s, some)
@@ -171,7 +171,7 @@ func (p *Provider) bound(ctx context.Context, s *session) (bool, error) {
 	return !slices.ContainsFunc(own, func(zone string) bool { return !slices.Contains(there, zone) }), err
 }
 
-// zoneOf is the zone that machines must be in to have the volume, or "". Where there is only one, none is asked for: Nova's
+// zoneOf returns the zone that a server needs to attach the volume, or "" for any. A cloud's only zone is never requested: Nova's
 // administration guide, "Availability Zones", warns of requests that name the default one.
 func (p *Provider) zoneOf(ctx context.Context, s *session, v *volumes.Volume) (string, error) {
 	bound, err := p.bound(ctx, s)
@@ -216,7 +216,7 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 		if err != nil {
 			return nil, err
 		}
-		number, _ := strconv.ParseUint(v.Metadata[keyDisk], 10, 32) // what is no number has none
+		number, _ := strconv.ParseUint(v.Metadata[keyDisk], 10, 32) // 0 if malformed
 		disk := &provisionrv1.KeptDisk{Id: v.ID, Slot: v.Metadata[keySlot], Number: uint32(number), SizeGib: uint32(v.Size), Zone: zone}
 		if by != nil {
 			disk.Machine = cmp.Or(by.Metadata[keyMachine], by.ID)

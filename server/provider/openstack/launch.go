@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// lingerTime is how much longer than its caller a launch may take that has begun to change something.
+	// lingerTime is how long a launch that has begun to create resources may continue after its context ends.
 	lingerTime = 30 * time.Second
 	// followTime is how long to wait for the server that another launch of the machine is about to create.
 	followTime = 30 * time.Second
-	// endedTime is how long after its end a machine's late launch is known as such.
+	// endedTime is how long after a server's deletion a late launch is still rejected.
 	endedTime = 24 * time.Hour
-	// placeTime is how long to watch whether Nova finds a host. A second or two is usual; what takes longer is seen later.
+	// placeTime is how long to wait for Nova to schedule a server, which usually takes a second or two. List shows a later outcome.
 	placeTime = 8 * time.Second
-	// placePoll is the first wait between two looks; each is twice the one before, up to placePollMost.
+	// placePoll is the first polling interval. It doubles up to maxPoll.
 	placePoll     = 250 * time.Millisecond
 	placePollMost = 2 * time.Second
 )
@@ -110,8 +110,8 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 	return i, nil
 }
 
-// ended refuses a launch whose server has existed and was deleted: Nova lists what was deleted lately among the changes
-// (API reference, "List servers", changes-since). So a leader that was deposed cannot bring a machine back to life.
+// ended rejects a launch whose server was deleted. Nova lists recently deleted servers on request (API reference, "List servers",
+// changes-since). This keeps a deposed leader from recreating a terminated machine.
 func (p *Provider) ended(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
 	name := serverName(r)
 	all, err := pages(ctx, servers.List(s.compute, servers.ListOpts{
@@ -128,8 +128,7 @@ func (p *Provider) ended(ctx context.Context, s *session, r *provisionrv1.Launch
 	return nil
 }
 
-// serverName is unique to the machine and, as a deleted server of an earlier attempt says nothing of a later one, to the
-// attempt.
+// serverName is unique per machine and attempt, so that the deleted server of one attempt does not block the next.
 func serverName(r *provisionrv1.LaunchRequest) string {
 	name := r.GetSlot() + "-" + r.GetMachineId()
 	if r.GetAttempt() > 1 {
@@ -147,14 +146,14 @@ func uncertain(err error) error {
 	return err
 }
 
-// create makes port and server. What says that nothing was made is returned only when nothing is left.
+// create creates the port and the server. It returns NoCapacity, QuotaExceeded or Invalid only if no resources remain.
 func (p *Provider) create(ctx context.Context, s *session, request provider.LaunchRequest, found []ports.Port) (*servers.Server, *ports.Port, error) {
 	r := request.Request
 	port, err := p.claim(ctx, s, r, found)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The address before the server: a refusal of it must leave nothing that runs.
+	// Get the floating IP first, so that a refusal leaves no running server.
 	if err := p.expose(ctx, s, r, port); err != nil {
 		return nil, nil, p.refuse(ctx, s, r.GetMachineId(), port, err)
 	}
@@ -169,13 +168,13 @@ func (p *Provider) create(ctx context.Context, s *session, request provider.Laun
 	if server.ID == "" {
 		return nil, nil, provider.Errorf(provider.Unknown, "openstack: creating a server: the answer has no id")
 	}
-	// The answer to a creation holds little but the id.
+	// The response contains little more than the id.
 	server.Status, server.Metadata = "BUILD", p.metadata(r)
 	return server, port, nil
 }
 
-// refuse ends a launch that has its port but no server. After a refusal nothing is left; while it is uncertain whether there
-// will be a server after all, the port stays.
+// refuse cleans up after a launch that has a port but no server. It deletes the port after a definite refusal, and keeps it if the
+// server may still appear.
 func (p *Provider) refuse(ctx context.Context, s *session, machineID string, port *ports.Port, err error) error {
 	err = definite(err)
 	switch provider.KindOf(err) {
@@ -194,7 +193,7 @@ func (p *Provider) refuse(ctx context.Context, s *session, machineID string, por
 	return err
 }
 
-// serverBody is the whole request, made of nothing but what is committed and the port.
+// serverBody returns the create request, which depends only on the committed request and the port.
 func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *session) (servers.CreateOptsBuilder, servers.SchedulerHintOptsBuilder) {
 	r := request.Request
 	choice := r.GetChoice()
@@ -202,7 +201,7 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 	opts := servers.CreateOpts{
 		Name: serverName(r), ImageRef: choice.GetImage(), FlavorRef: choice.GetType(), AvailabilityZone: choice.GetZone(),
 		Networks: []servers.Network{{Port: portID}}, Metadata: p.metadata(r), ConfigDrive: &drive,
-		// Encoded here: gophercloud would leave alone what happens to look encoded already.
+		// Encode here, because gophercloud skips data that happens to look like base64.
 		UserData: []byte(base64.StdEncoding.EncodeToString(request.UserData)),
 	}
 	if s.tags {
@@ -222,7 +221,7 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 	return opts, hints
 }
 
-// settle watches a new server until Nova has found a host for it, or has given up. One that has never run is deleted again.
+// settle waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
 func (p *Provider) settle(ctx, whole context.Context, s *session, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
 	deadline := time.Now().Add(placeTime)
 	for wait := p.poll; ; wait = min(2*wait, placePollMost) {
@@ -237,7 +236,7 @@ func (p *Provider) settle(ctx, whole context.Context, s *session, machineID stri
 			case missing(err):
 				return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s was deleted while it was launched", server.ID)
 			case err != nil:
-				return instance(machineID, server, port), nil // it exists; how it goes on is for List to say
+				return instance(machineID, server, port), nil // the server exists; List will show its state
 			}
 			server = fresh
 			continue
@@ -252,12 +251,12 @@ func (p *Provider) settle(ctx, whole context.Context, s *session, machineID stri
 	}
 }
 
-// undecided reports whether Nova may still find that it has no host for the server.
+// undecided reports whether Nova is still scheduling the server.
 func undecided(s *servers.Server) bool {
 	return s.Status == "BUILD" && (s.TaskState == "" || s.TaskState == "scheduling")
 }
 
-// unmake deletes a server that could not be started and all that was made with it, and says why.
+// unmake deletes a server that failed to start, with its resources, and returns the reason as an error.
 func (p *Provider) unmake(ctx context.Context, s *session, machineID string, server *servers.Server) error {
 	if server.Fault.Message == "" { // lists leave it out in some versions
 		if whole, err := servers.Get(ctx, s.compute, server.ID).Extract(); err == nil {

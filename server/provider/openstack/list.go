@@ -31,7 +31,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The ports first: a server that is made meanwhile is in the list of servers then.
+	// List ports first, so that a concurrent new server appears in the server list.
 	claims, err := p.ports(ctx, s, "")
 	if err != nil {
 		return nil, err

@@ -19,14 +19,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The keys under which everything that is made carries what it is for.
+// The metadata and tag keys that identify the provider's resources.
 const (
 	keyCluster = "provisionr-cluster"
 	keyMachine = "provisionr-machine"
 	keyPool    = "provisionr-pool"
 	keySlot    = "provisionr-slot"
-	// keyDisk is the number in hardware.disks, from 1, of a volume that is kept or was attached by the provider. A kept one with 0
-	// is attached to no further machine.
+	// keyDisk is the number in hardware.disks, from 1, of a volume that is kept or was attached by the provider. A kept volume with 0
+	// will not be attached again.
 	keyDisk = "provisionr-disk"
 )
 
@@ -36,7 +36,7 @@ const portPrefix = "pv-"
 // maxTag is how long a tag may be (compute API reference, "Server tags"); metadata may have 255 characters.
 const maxTag = 60
 
-// tag is a key with a value. One that is too long has a hash instead, which finds it all the same.
+// tag formats a key and value as a tag. A value that is too long or contains a forbidden character is replaced by its hash.
 func tag(key, value string) string {
 	t := key + "=" + value
 	if len(t) > maxTag || strings.ContainsAny(value, ",/") {
@@ -46,23 +46,24 @@ func tag(key, value string) string {
 	return t
 }
 
-// ours is the description of the cluster's ports and groups: Neutron filters by it exactly, and takes it at creation.
+// ours returns the description of the cluster's ports and groups. Unlike tags it can be set at creation, and Neutron filters by it
+// exactly.
 func (p *Provider) ours() string { return keyCluster + "=" + p.cluster }
 
-// oursFor is the description of what has no name to tell the machine by, as a floating IP.
+// oursFor returns the description of a machine's resources that have no name, such as floating IPs.
 func (p *Provider) oursFor(machineID string) string {
 	return p.ours() + " " + keyMachine + "=" + machineID
 }
 
-// machineOf reads what oursFor has written.
+// machineOf parses the result of machineDescription.
 func (p *Provider) machineOf(description string) (string, bool) {
 	return strings.CutPrefix(description, p.oursFor(""))
 }
 
-// unfit matches what Nova does not allow in the keys of metadata.
+// unfit matches the characters that Nova forbids in metadata keys.
 var unfit = regexp.MustCompile(`[^a-zA-Z0-9\-_:. ]`)
 
-// metadata is what a server carries: the pool's labels and, stronger, our own keys.
+// metadata returns a server's metadata. Provisionr's keys override the pool's labels.
 func (p *Provider) metadata(r *provisionrv1.LaunchRequest) map[string]string {
 	m := map[string]string{}
 	for k, v := range r.GetLabels() {
@@ -79,8 +80,8 @@ func (p *Provider) tags(r *provisionrv1.LaunchRequest) []string {
 // maxLabelTag is how long a tag of Neutron may be.
 const maxLabelTag = 255
 
-// labelTags are labels as Neutron's tags, which have neither commas, by which they are listed, nor slashes, which end them in a URL
-// (networking API reference, "Standard attributes tag").
+// labelTags converts labels to Neutron tags, which may contain neither commas nor slashes (networking API reference, "Standard
+// attributes tag").
 func labelTags(labels map[string]string) []string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
@@ -89,12 +90,12 @@ func labelTags(labels map[string]string) []string {
 	return all
 }
 
-// owns reports whether the server is one of this cluster's, and of the machine where one is named.
+// owns reports whether the server belongs to this cluster and, unless machineID is "", to that machine.
 func (p *Provider) owns(s *servers.Server, machineID string) bool {
 	return s.Metadata[keyCluster] == p.cluster && s.Metadata[keyMachine] != "" && (machineID == "" || s.Metadata[keyMachine] == machineID)
 }
 
-// claims returns the machine whose claim the port is.
+// claims returns the machine that a port of this cluster belongs to.
 func (p *Provider) claims(port *ports.Port) (machineID string, ok bool) {
 	if port.Description != p.ours() {
 		return "", false
@@ -118,11 +119,11 @@ func stateOf(s *servers.Server) provider.State {
 	if s.TaskState == "deleting" {
 		return provider.Stopped
 	}
-	// Also UNKNOWN, of a cell that does not answer: not knowing is not absence.
+	// This includes UNKNOWN, the status in an unreachable cell, which must not count as absence.
 	return provider.Running
 }
 
-// instance is the server as reconcile sees it. The port's addresses are known earlier and more surely than the server's.
+// instance converts a server. It prefers the port's addresses, which are known earlier and are more reliable.
 func instance(machineID string, s *servers.Server, port *ports.Port) provider.Instance {
 	i := provider.Instance{MachineID: machineID, ProviderID: s.ID, State: stateOf(s)}
 	var all []string

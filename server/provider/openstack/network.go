@@ -16,8 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// EnsureNetwork finds the network and its subnets and completes the specification by their ids, range, gateway and name
-// servers. It makes nothing.
+// EnsureNetwork implements provider.Provider. It creates nothing, and fills in the ids, range, gateway and name servers of the
+// existing network.
 func (p *Provider) EnsureNetwork(ctx context.Context, network *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	s, err := p.open(ctx)
 	if err != nil {
@@ -72,7 +72,7 @@ func (p *Provider) networks(ctx context.Context, s *session) ([]anyNetwork, erro
 	return all, fail(networks.ExtractNetworksInto(page, &all), "listing networks")
 }
 
-// network finds what the specification names.
+// network looks up the network and subnets of a specification.
 func (p *Provider) network(ctx context.Context, s *session, spec *provisionrv1.NetworkSpec) (attached, error) {
 	all, err := p.networks(ctx, s)
 	if err != nil {
@@ -120,7 +120,7 @@ func (p *Provider) network(ctx context.Context, s *session, spec *provisionrv1.N
 	return found, nil
 }
 
-// withTag returns the things that a name as tag:prod stands for; false for another name.
+// withTag returns the resources that match a selector such as tag:prod. ok is false if want is not a tag selector.
 func withTag[T any](what, want string, all []T, tags func(T) []string) (found []T, ok bool, err error) {
 	wanted, ok := strings.CutPrefix(want, "tag:")
 	if !ok {
@@ -139,7 +139,7 @@ func withTag[T any](what, want string, all []T, tags func(T) []string) (found []
 	return found, true, nil
 }
 
-// choose finds the thing with the id, else the only one with the name, else, for an empty name, the only candidate.
+// choose selects a resource by id or unique name. If want is empty, it selects the only candidate.
 func choose[T any](what, want string, all []T, names func(T) (id, name string), candidate func(T) bool) (T, error) {
 	var none T
 	var found []T
@@ -167,7 +167,7 @@ func choose[T any](what, want string, all []T, names func(T) (id, name string), 
 	return none, provider.Errorf(provider.Invalid, "openstack: there is no %s %q%s", what, want, hint(want, others))
 }
 
-// complete fills in what the specification leaves open, and checks the rest against the subnet.
+// complete fills in a specification's defaults from the subnet and checks its range.
 func complete(given *provisionrv1.NetworkSpec, found attached) (*provisionrv1.NetworkSpec, error) {
 	spec := proto.CloneOf(given)
 	subnet := found.primary()

@@ -16,23 +16,23 @@ import (
 )
 
 const (
-	// defaultCallsPerSecond is what clouds that limit at all (by api-paste's or a proxy's limits) commonly allow twice over.
+	// defaultCallsPerSecond is half of what clouds with rate limits (in api-paste or a proxy) commonly allow.
 	defaultCallsPerSecond = 20
 	// userDataLimit in bytes: Nova takes 65535 characters of base64 (API reference, "Create server", user_data).
 	userDataLimit = 65535 / 4 * 3
-	// listPage is Nova's and Neutron's default for the most that one answer holds (max_limit).
+	// listPage is Nova's and Neutron's default maximum page size (max_limit).
 	listPage = 1000
 )
 
 // Config of a Provider.
 type Config struct {
-	// ClusterID names everything that is made. Required: lower-case letters, digits and hyphens.
+	// ClusterID marks this cluster's resources. Required: lower-case letters, digits and hyphens.
 	ClusterID string
-	// Spec says which cloud it is. Required.
+	// Spec selects the cloud. Required.
 	Spec *provisionrv1.OpenstackProvider
 	// CallsPerSecond bounds all calls together. Default: 20.
 	CallsPerSecond float64
-	// HTTP makes the calls. Default: a client that trusts what the cloud's configuration says.
+	// HTTP sends the requests. Default: a client with the cloud's TLS configuration.
 	HTTP *http.Client
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
@@ -54,13 +54,13 @@ type Provider struct {
 	zones    cached[[]string]
 	// volumeZones are Cinder's.
 	volumeZones cached[[]string]
-	// poll is the first wait between two looks.
+	// poll is the first polling interval.
 	poll time.Duration
 
-	// signing has room for one: who may log in.
+	// signing is a lock that serializes logins and guards the fields below.
 	signing chan struct{}
 	mu      sync.Mutex
-	// session is nil until the first call; refusal is why there is none, until refusedUntil.
+	// session is nil until the first login. refusal caches a rejected login until refusedUntil.
 	session      *session
 	refusal      error
 	refusedUntil time.Time
@@ -92,10 +92,10 @@ func New(config Config) (*Provider, error) {
 // Capabilities are constant.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{
-		// A request that Nova has taken shows in its list at once; this is for those that a proxy held.
+		// Nova lists an accepted request at once; the window covers requests delayed by a proxy.
 		SettleWindow: claimWindow + lingerTime, UserDataLimit: userDataLimit, ManagedAddresses: true, ListPage: listPage,
 	}
 }
 
-// Limiter is what all calls wait for.
+// Limiter returns the rate limiter of all API calls.
 func (p *Provider) Limiter() *provider.Limiter { return p.limiter }

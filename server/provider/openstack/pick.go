@@ -21,10 +21,10 @@ const best = 3
 // codenames of Debian's releases, which many clouds name their images after.
 var codenames = map[string]string{"11": "bullseye", "12": "bookworm", "13": "trixie"}
 
-// architectures as Glance names them (property "architecture" or "hw_architecture") by GOARCH.
+// architectures maps GOARCH values to Glance's (property "architecture" or "hw_architecture").
 var architectures = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
 
-// pickImage returns the image that the wish means, the newest where it means several, or nil.
+// pickImage returns the newest image that matches the wish, or nil.
 func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	want := wish.GetImage()
 	var fits func(images.Image) bool
@@ -44,7 +44,7 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	var found *images.Image
 	for n := range all {
 		i := &all[n]
-		// The API was asked for active ones; one that does not know the filter may list others.
+		// Check the status again, because some servers ignore the filter.
 		if i.Status != images.ImageStatusActive || !fits(*i) {
 			continue
 		}
@@ -79,7 +79,7 @@ func runs(i images.Image, os *provisionrv1.OperatingSystem) bool {
 		(slices.Contains(words, os.GetRelease()) || codenames[os.GetRelease()] != "" && slices.Contains(words, codenames[os.GetRelease()]))
 }
 
-// architected reports whether nothing says that the image is for another architecture.
+// architected reports whether the image's architecture is the requested one or unspecified.
 func architected(i images.Image, wish *provisionrv1.Wish) bool {
 	want := architectures[cmp.Or(wish.GetHardware().GetArchitecture(), "amd64")]
 	for _, key := range []string{"architecture", "hw_architecture"} {
@@ -90,23 +90,23 @@ func architected(i images.Image, wish *provisionrv1.Wish) bool {
 	return true
 }
 
-// common reports whether the wish is for the architecture that images without a word about theirs are of.
+// common reports whether the wish is for amd64, which is assumed for images without an architecture.
 func common(wish *provisionrv1.Wish) bool {
 	a := wish.GetHardware().GetArchitecture()
 	return a == "" || a == "amd64"
 }
 
-// told reports whether the image says what architecture it is for.
+// told reports whether the image specifies its architecture.
 func told(i images.Image) bool {
 	return i.Properties["architecture"] != nil || i.Properties["hw_architecture"] != nil
 }
 
-// needsVolume reports whether the root disk must be a volume: as asked for, or as the flavor has none.
+// needsVolume reports whether the root disk must be a volume, because the pool requires one or the flavor has no disk.
 func needsVolume(h *provisionrv1.Hardware, f flavors.Flavor) bool {
 	return h.GetRootDisk().GetType() != "" || h.GetRootDisk().GetKeep() || f.Disk == 0
 }
 
-// unfitFlavor says why a flavor does not do; empty where it does.
+// unfitFlavor returns why a flavor is unsuitable, or "".
 func unfitFlavor(f flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) string {
 	switch {
 	case f.VCPUs < int(h.GetCpus()):
@@ -133,7 +133,6 @@ func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.I
 	}
 	var fit []flavors.Flavor
 	for _, f := range all {
-		// What a flavor's extra specs reserve for special hosts is not for everybody.
 		if unfitFlavor(f, h, image) == "" {
 			fit = append(fit, f)
 		}

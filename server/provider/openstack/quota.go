@@ -20,7 +20,7 @@ type usage struct {
 	limit, used int
 }
 
-// short says why need more do not fit; empty where they do.
+// short describes the shortfall if need exceeds the remaining quota, and returns "" otherwise.
 func (u usage) short(need int) string {
 	if u.limit < 0 || u.used+need <= u.limit {
 		return ""
@@ -28,11 +28,10 @@ func (u usage) short(need int) string {
 	return fmt.Sprintf("%s: %d more are needed, %d of %d are in use", u.name, need, u.used, u.limit)
 }
 
-// nearly says that need more leave less than a tenth.
+// nearly reports whether using need more leaves less than a tenth of the quota.
 func (u usage) nearly(need int) bool { return u.limit > 0 && (u.used+need)*10 > u.limit*9 }
 
-// withinQuota leaves the flavors that the project's limits on instances, cores and memory allow for the machines that the
-// pool does not have yet.
+// withinQuota returns the flavors for which the project's instance, core and memory quotas allow the pool's missing machines.
 func (p *Provider) withinQuota(ctx context.Context, s *session, wish *provisionrv1.Wish, types []flavors.Flavor) ([]flavors.Flavor, []string, error) {
 	if wish.GetCount() == 0 {
 		return types, nil, nil
@@ -40,14 +39,14 @@ func (p *Provider) withinQuota(ctx context.Context, s *session, wish *provisionr
 	answer, err := limits.Get(ctx, s.compute, limits.GetOpts{}).Extract()
 	switch kind := provider.KindOf(fail(err, "")); {
 	case kind == provider.NotFound || kind == provider.Unauthorized:
-		return types, nil, nil // not for this user to know; Nova checks at the launch
+		return types, nil, nil // this user cannot read the limits; Nova checks them at launch
 	case err != nil:
 		return nil, nil, fail(err, "asking for the project's limits")
 	}
 	count := int(wish.GetCount())
 	fit, _, _ := allowed(answer.Absolute, count, types)
 	if len(fit) < len(types) {
-		// Count includes the machines that exist already and are in use of the quota.
+		// The count includes existing machines, which are already part of the usage.
 		all, err := p.servers(ctx, s, "")
 		if err != nil {
 			return nil, nil, err
@@ -62,7 +61,7 @@ func (p *Provider) withinQuota(ctx context.Context, s *session, wish *provisionr
 	return fit, warnings, nil
 }
 
-// allowed returns the flavors of which count more fit into the limits, and why the first of the others does not.
+// allowed returns the flavors that the limits allow for count more machines, and the reason for the first rejected flavor.
 func allowed(l limits.Absolute, count int, types []flavors.Flavor) (fit []flavors.Flavor, why string, warnings []string) {
 	for _, f := range types {
 		var short, near []string

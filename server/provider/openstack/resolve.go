@@ -18,14 +18,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The keys of what a choice commits besides its own fields.
+// Keys in Choice.extra, and defaults.
 const (
 	extraSubnet6 = "subnet6"         // id of the IPv6 subnet
 	extraPublic  = "public-network"  // id of the network of floating IPs
 	extraGroup   = "server-group"    // id of the server group
 	extraRootGib = "root-volume-gib" // size of a root volume
 	onDemand     = "on-demand"       // the only price class
-	defaultRoot  = uint32(10)        // GiB of a root volume whose size nobody has given
+	defaultRoot  = uint32(10)        // default size of a root volume in GiB
 )
 
 // Resolve finds image, flavors, zones and network, and checks them against each other and the project's quota.
@@ -84,7 +84,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	return offer, nil
 }
 
-// unsupported refuses what the compute API has no words for.
+// unsupported rejects settings that OpenStack does not support.
 func unsupported(wish *provisionrv1.Wish) error {
 	image, placement := wish.GetImage(), wish.GetPlacement()
 	var what string
@@ -114,7 +114,7 @@ func unsupported(wish *provisionrv1.Wish) error {
 	return provider.Errorf(provider.Invalid, "openstack has no %s", what)
 }
 
-// storable checks that the cloud has what volumes need.
+// storable checks that the cloud has block storage if the choice needs volumes.
 func (p *Provider) storable(s *session, h *provisionrv1.Hardware, choice *provisionrv1.Choice) error {
 	if s.volume == nil && (rootVolume(h, choice) || len(h.GetDisks()) > 0) {
 		return provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder): "+

@@ -11,8 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// rule is what a security group rule says, in one form for what Neutron tells in several: a rule is equal to another if
-// and only if Neutron would refuse it as a duplicate.
+// rule is a normalized security group rule. Two rules are equal if and only if Neutron treats them as duplicates.
 type rule struct {
 	direction, ether, protocol string
 	first, last                int
@@ -20,11 +19,10 @@ type rule struct {
 	prefix, group string
 }
 
-// outbound are the rules that Neutron gives a new group: all may leave.
+// outbound are Neutron's default rules for a new group, which allow all outbound traffic.
 var outbound = []rule{{direction: "egress", ether: "IPv4"}, {direction: "egress", ether: "IPv6"}}
 
-// wanted are the rules of a pool's group. ids are the groups by pool; a pool without one gives a rule without a group's
-// id, which a plan shows and Ensure never makes.
+// wanted returns the rules of a pool's group. ids maps a pool to the id of its group.
 func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 	want := slices.Clone(outbound)
 	for _, f := range all {
@@ -42,7 +40,7 @@ func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 			r.group = ids(f.Pool)
 		} else {
 			prefix := f.From.Masked()
-			// A protocol of the other family never comes from this range.
+			// Skip an ICMP version that does not match the range's address family.
 			family := "IPv4"
 			if prefix.Addr().Is6() {
 				family = "IPv6"
@@ -66,7 +64,7 @@ func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 	return want
 }
 
-// read brings a rule of Neutron's into our form.
+// read normalizes a Neutron rule.
 func read(r rules.SecGroupRule) rule {
 	one := rule{
 		direction: r.Direction, ether: r.EtherType, protocol: strings.ToLower(r.Protocol), first: r.PortRangeMin, last: r.PortRangeMax,
@@ -99,7 +97,7 @@ func read(r rules.SecGroupRule) rule {
 	return one
 }
 
-// difference returns what is wanted and not there, and what is there and not wanted.
+// difference returns the wanted rules that are missing, and the existing rules that are not wanted.
 func difference(want []rule, there []rules.SecGroupRule) (missing []rule, extra []rules.SecGroupRule) {
 	missing = slices.Clone(want)
 	for _, r := range there {
@@ -114,7 +112,7 @@ func difference(want []rule, there []rules.SecGroupRule) (missing []rule, extra 
 	return missing, extra
 }
 
-// normal is the rule as read would read it.
+// normal replaces the full port range by no ports, which is equivalent.
 func normal(r rule) rule {
 	if (r.protocol == "tcp" || r.protocol == "udp") && r.first == 1 && r.last == 65535 {
 		r.first, r.last = 0, 0
@@ -131,7 +129,7 @@ func (r rule) body(groupID string) rules.CreateOpts {
 	}
 }
 
-// text is the rule in the words of provider.FirewallRule. pools are the pools by group id.
+// text formats the rule like provider.FirewallRule. pools maps group ids to pool names.
 func (r rule) text(pools func(group string) string) string {
 	if r.direction == "egress" {
 		return "allow outbound " + r.ether + strings.TrimRight(" "+r.protocol+" "+r.prefix+r.group, " ")
@@ -152,7 +150,7 @@ func (r rule) firewall(pools func(group string) string) provider.FirewallRule {
 	case r.group != "":
 		f.Pool = pools(r.group)
 	case r.prefix != "":
-		f.From, _ = netip.ParsePrefix(r.prefix) // read has parsed it, or it shows as invalid
+		f.From, _ = netip.ParsePrefix(r.prefix) // a malformed prefix is shown as invalid
 	case r.ether == "IPv6":
 		f.From = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	default:

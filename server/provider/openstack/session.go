@@ -33,8 +33,7 @@ type session struct {
 	// tags says that servers can have tags and be listed by them.
 	tags        bool
 	volumeTypes bool
-	// project is the id of the one that is logged in to, "" where Keystone does not say it; admin says that the login is an
-	// administrator's.
+	// project is the id of the login's project, or "" if Keystone omits it. admin is true if the login has the admin role.
 	project string
 	admin   bool
 }
@@ -182,7 +181,7 @@ func noEndpoint(client *gophercloud.ProviderClient, service string, o gopherclou
 		service, o.Availability, o.Region, strings.Join(regions, ", "))
 }
 
-// hint offers what is nearest to a name that does not exist, or what there is.
+// hint returns an error suffix with the candidates nearest to name, or else the first few.
 func hint(name string, candidates []string) string {
 	const most = 5
 	if near := provider.Nearest(name, candidates, most); len(near) > 0 {

@@ -13,11 +13,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// goneTime is how long to watch a server that never ran until it is gone; there is nothing to shut down.
+// goneTime is how long to wait for the deletion of a server that never ran, and so needs no shutdown.
 const goneTime = 10 * time.Second
 
-// Terminate deletes the machine's servers, then its floating IPs and ports, then its volumes. The servers are listed until
-// Nova has done so; without its port a machine is off the network from now on.
+// Terminate deletes the machine's servers, then its floating IPs and ports, then its volumes. Servers stay listed until Nova has
+// finished, but deleting the port disconnects the machine at once.
 func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 	if machineID == "" {
 		return provider.Errorf(provider.Invalid, "openstack: no machine is named")
@@ -30,7 +30,7 @@ func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 	return p.remove(ctx, s, machineID, false)
 }
 
-// alone opens the cloud for a change of a machine, once no launch of it is under way.
+// alone waits for any launch of the machine, takes its lock and returns the session.
 func (p *Provider) alone(ctx context.Context, machineID string) (s *session, unlock func(), err error) {
 	if unlock, err = p.launches.lock(ctx, machineID); err != nil {
 		return nil, nil, fail(err, "waiting for a launch of the machine")
@@ -42,8 +42,8 @@ func (p *Provider) alone(ctx context.Context, machineID string) (s *session, unl
 	return s, unlock, nil
 }
 
-// remove deletes all there is of a machine, and waits for it where asked to. It goes on after an error as far as the order
-// allows: nothing that could be named only by what is gone already is left for later.
+// remove deletes all resources of a machine, optionally waiting until its servers are gone. After an error it finishes the current
+// stage and stops, so that a retry can still find what remains.
 func (p *Provider) remove(ctx context.Context, s *session, machineID string, wait bool) error {
 	there, err := p.find(ctx, s, machineID)
 	if err != nil {
@@ -68,14 +68,14 @@ func (p *Provider) remove(ctx context.Context, s *session, machineID string, wai
 	if err != nil {
 		return join(err)
 	}
-	// Also those of a port that somebody else has deleted.
+	// Floating IPs remain if the port was deleted by hand.
 	if err := p.releaseAddresses(ctx, s, machineID); err != nil {
 		return err
 	}
 	return p.removeVolumes(ctx, s, machineID)
 }
 
-// join makes one error of several: the first one's kind, all of their words.
+// join converts joined errors to one provider error with the first one's kind and all messages.
 func join(err error) error {
 	var e *provider.Error
 	if !errors.As(err, &e) {
@@ -86,7 +86,7 @@ func join(err error) error {
 
 func deleting(server servers.Server) bool { return server.TaskState == "deleting" }
 
-// removeServer deletes a server. The disks of the machine's main one are those that its slot keeps.
+// removeServer deletes a server. main is true if the slot should inherit its kept disks.
 func (p *Provider) removeServer(ctx context.Context, s *session, machineID string, server *servers.Server, main bool) error {
 	if deleting(*server) {
 		return nil
@@ -95,13 +95,13 @@ func (p *Provider) removeServer(ctx context.Context, s *session, machineID strin
 		return err
 	}
 	err := servers.Delete(ctx, s.compute, server.ID).ExtractErr()
-	if code(err) == http.StatusConflict { // it is being deleted or changed; the next call sees
+	if code(err) == http.StatusConflict { // it is being deleted or changed; the caller retries
 		return provider.Errorf(provider.Unknown, "openstack: server %s is busy: %w", server.ID, fail(err, "deleting it"))
 	}
 	return absentOr(err, "deleting server "+server.ID)
 }
 
-// removePort deletes a port with its floating IPs, in this order: a port can be found by the machine, and they by the port.
+// removePort deletes the machine's floating IPs and then the port.
 func (p *Provider) removePort(ctx context.Context, s *session, machineID string, port *ports.Port) error {
 	if err := p.releaseAddresses(ctx, s, machineID); err != nil {
 		return err
@@ -124,7 +124,7 @@ func (p *Provider) gone(ctx context.Context, s *session, all []servers.Server) e
 	return nil
 }
 
-// Prune deletes the machine's other servers, and the claims that lost.
+// Prune implements provider.Provider. It also deletes the ports of launches that lost the claim.
 func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	s, unlock, err := p.alone(ctx, machineID)
 	if err != nil {
@@ -144,7 +144,7 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 		}
 	}
 	for n := range there.ports {
-		// A port that is in no server's use while others exist is a claim that lost.
+		// Among several ports, an unattached one has lost the claim.
 		if len(there.ports) > 1 && there.ports[n].DeviceID == "" {
 			err = errors.Join(err, absentOr(ports.Delete(ctx, s.network, there.ports[n].ID).ExtractErr(), "deleting port "+there.ports[n].ID))
 		}

@@ -12,7 +12,7 @@ import (
 const (
 	// callTimeout bounds one call. Proxies in front of Nova commonly give up after 60 s.
 	callTimeout = 60 * time.Second
-	// defaultBackoff is how long to rest where the cloud has refused a call as too many without saying for how long.
+	// defaultBackoff is the pause after a rate-limit error without Retry-After.
 	defaultBackoff = 5 * time.Second
 )
 
@@ -25,7 +25,7 @@ type limited struct {
 func (l limited) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := l.limiter.Wait(r.Context(), class(r)); err != nil {
 		if r.Body != nil {
-			_ = r.Body.Close() // as the contract of RoundTripper asks
+			_ = r.Body.Close() // required of a RoundTripper
 		}
 		return nil, err
 	}

@@ -13,15 +13,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// rootVolume reports whether the root disk is a volume: where it is asked for in words that only a volume has, or the
-// flavor has no disk of its own, as Resolve has found.
+// rootVolume reports whether the root disk is a volume: it has a type, is kept, or Resolve found that the flavor has no disk.
 func rootVolume(h *provisionrv1.Hardware, choice *provisionrv1.Choice) bool {
 	root := h.GetRootDisk()
 	return root.GetType() != "" || root.GetKeep() || choice.GetExtra()[extraRootGib] != ""
 }
 
-// devices are the block devices to boot with, after the API reference's block_device_mapping_v2; none for a root disk that is
-// just the flavor's. Of the further ones they are the first so many.
+// devices returns the block_device_mapping_v2 for the root disk and the given number of data disks. It returns nil if the server
+// needs only the flavor's disk.
 func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, types bool) []servers.BlockDevice {
 	volume := rootVolume(h, choice)
 	if !volume && disks == 0 {
@@ -52,8 +51,7 @@ func devices(h *provisionrv1.Hardware, disks int, choice *provisionrv1.Choice, t
 	return all
 }
 
-// volumes lists the volumes that end with their machine and say so: those that signVolumes has signed, and those that were
-// attached to the server.
+// volumes lists the volumes marked for deletion with their machine, either at creation or by markVolumes.
 func (p *Provider) volumes(ctx context.Context, s *session, machineID string) ([]volumes.Volume, error) {
 	want := map[string]string{}
 	if machineID != "" {
@@ -63,8 +61,8 @@ func (p *Provider) volumes(ctx context.Context, s *session, machineID string) ([
 	return slices.DeleteFunc(all, func(v volumes.Volume) bool { return v.Metadata[keyMachine] == "" }), err
 }
 
-// signVolumes marks the volumes that Nova has made with a server before that is deleted: it makes them without a mark. Those that
-// are to end with the server may stay if Cinder fails then; the others outlive it. Nobody could tell afterwards whose they were.
+// signVolumes records the owner of the volumes that Nova created with a server, which have no metadata. It must run before the
+// server is deleted, or kept volumes and those that Cinder fails to delete could no longer be identified.
 func (p *Provider) signVolumes(ctx context.Context, s *session, machineID string, server *servers.Server, main bool) error {
 	if s.volume == nil || len(server.AttachedVolumes) == 0 {
 		return nil
@@ -99,7 +97,7 @@ func (p *Provider) signVolumes(ctx context.Context, s *session, machineID string
 			metadata[keyMachine] = machineID
 		} else {
 			if !main || server.LaunchedAt.IsZero() {
-				number = 0 // there is nothing on it that the slot needs
+				number = 0 // the slot does not need its data
 			}
 			metadata[keyPool], metadata[keySlot], metadata[keyDisk] = server.Metadata[keyPool], server.Metadata[keySlot], itoa(number)
 		}
@@ -111,8 +109,8 @@ func (p *Provider) signVolumes(ctx context.Context, s *session, machineID string
 	return nil
 }
 
-// numbered tells, by the volumes' ids, which disk in hardware.disks each one is that Nova has made with the server: they are named
-// after it (nova/virt/block_device.py) and have their devices in order. 0 is the root disk. What a person attached is none.
+// numbered maps the ids of the volumes that Nova created with a server to their position in hardware.disks, or 0 for the root disk.
+// Nova names them after the server (nova/virt/block_device.py) and assigns devices in order. Volumes attached by hand are omitted.
 func numbered(server *servers.Server, all []*volumes.Volume) map[string]int {
 	device := func(v *volumes.Volume) string {
 		for _, a := range v.Attachments {
@@ -139,8 +137,8 @@ func numbered(server *servers.Server, all []*volumes.Volume) map[string]int {
 	return found
 }
 
-// endings tells which volumes are deleted with the server: "os-extended-volumes:volumes_attached" has it since 2.3. Before, none is
-// known to be: what is marked as kept then, Nova deletes all the same.
+// endings returns, by volume id, whether Nova deletes the volume with the server. Before microversion 2.3 the flag is missing, so
+// all volumes are marked as kept, which does not stop Nova from deleting them.
 func (p *Provider) endings(ctx context.Context, s *session, serverID string) (map[string]bool, error) {
 	var answer struct {
 		Volumes []struct {
@@ -159,8 +157,8 @@ func (p *Provider) endings(ctx context.Context, s *session, serverID string) (ma
 	return ends, nil
 }
 
-// removeVolumes deletes what signVolumes has signed and Nova has left. Those of a server that is still being deleted are
-// Nova's to delete; the ones that stay are listed, and deleted by the next call.
+// removeVolumes deletes the machine's detached volumes that Nova left behind. Attached ones are left to Nova; any that remain are
+// listed as leftovers and deleted by a later call.
 func (p *Provider) removeVolumes(ctx context.Context, s *session, machineID string) error {
 	all, err := p.volumes(ctx, s, machineID)
 	if err != nil {

@@ -17,8 +17,7 @@ type Cloud = sim.Cloud
 // Instance is a machine of a Cloud.
 type Instance = sim.Instance
 
-// SimControls are all the controls of a simulated cloud, whose SetFault they take for themselves. Credentials are not among
-// them: there are none.
+// SimControls returns the controls of a simulated cloud, which has no credentials. It takes over the cloud's SetFault hook.
 func SimControls(c *Cloud) Controls {
 	f := &faults{}
 	c.SetFault(f.check)
@@ -90,7 +89,7 @@ func SimControls(c *Cloud) Controls {
 	}
 }
 
-// faults are those that the controls ask for.
+// faults holds the faults injected through the controls.
 type faults struct {
 	mu         sync.Mutex
 	lose       string

@@ -25,7 +25,7 @@ func keeper(t *testing.T, p provider.Provider) provider.DiskKeeper {
 	return k
 }
 
-// keeps returns the request of a new machine of a slot with a disk to keep, where the disk is if there is one.
+// keeps returns the request for a new machine with a kept disk, in the zone of the slot's existing disk if there is one.
 func (r *run) keeps(t *testing.T, p provider.Provider, slot string, gib uint32) provider.LaunchRequest {
 	t.Helper()
 	with := *r
@@ -85,7 +85,7 @@ func (r *run) deleteDisk(t *testing.T, p provider.Provider, slot string) {
 	})
 }
 
-// keptDisk: the next machine of a slot gets the disk of the one before, and a larger one where that is asked for.
+// keptDisk checks that a slot's next machine inherits the disk, which grows on request but never shrinks.
 func (r *run) keptDisk(t *testing.T, p provider.Provider) {
 	const slot = "kept-1"
 	keeper(t, p)
@@ -121,7 +121,7 @@ func (r *run) keptDisk(t *testing.T, p provider.Provider) {
 	r.deleteDisk(t, p, slot)
 }
 
-// heldDisk: what a machine has is not taken away from it.
+// heldDisk checks that an attached disk is not given to another machine.
 func (r *run) heldDisk(t *testing.T, p provider.Provider) {
 	const slot = "held-1"
 	keeper(t, p)
@@ -139,7 +139,7 @@ func (r *run) heldDisk(t *testing.T, p provider.Provider) {
 	r.deleteDisk(t, p, slot)
 }
 
-// keptDiskFaults has the first, second, third ... call of a launch fail, at first with a new disk, then with that one.
+// keptDiskFaults fails each API call of a launch in turn, first with a new disk and then with an existing one.
 func (r *run) keptDiskFaults(t *testing.T, p provider.Provider) {
 	const slot = "fault-1"
 	keeper(t, p)

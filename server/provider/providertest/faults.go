@@ -25,7 +25,7 @@ func (r *run) lostLaunch(t *testing.T, p provider.Provider) {
 	r.only(t, p, i)
 	r.terminate(t, p, i)
 
-	// Given up instead: the end finds what nobody has an id of.
+	// If the launch is abandoned instead, Terminate must find the instance without its provider id.
 	request = r.request(t, p)
 	r.Cloud.LoseResponse(t, LaunchOp)
 	_, err = p.Launch(t.Context(), clone(request))
@@ -42,7 +42,7 @@ func (r *run) lostTerminate(t *testing.T, p provider.Provider) {
 	r.terminate(t, r.New(t, r.cluster), i)
 }
 
-// cancelAtEachCall cancels launches at the begin of their first, second, third ... call.
+// cancelAtEachCall cancels a launch at each of its API calls in turn.
 func (r *run) cancelAtEachCall(t *testing.T, p provider.Provider) {
 	for n := range int64(maxCalls) {
 		request := r.request(t, p)
@@ -73,7 +73,7 @@ func (r *run) cancelAtEachCall(t *testing.T, p provider.Provider) {
 	t.Errorf("a launch makes more than %d calls", maxCalls)
 }
 
-// failAtEachCall has the first, second, third ... call of a launch and of a termination fail.
+// failAtEachCall fails each API call of a launch and of a termination in turn.
 func (r *run) failAtEachCall(t *testing.T, p provider.Provider) {
 	launched := false
 	for n := 0; n < maxCalls && !launched; n++ {
@@ -134,7 +134,7 @@ func (r *run) partialBatch(t *testing.T, p provider.Provider) {
 		t.Errorf("%d machines where there is room for %d", len(there), room)
 	}
 	r.only(t, p, there...)
-	// Whoever was refused tries again where there is room: that is another attempt.
+	// Refused machines retry with a new attempt once there is capacity.
 	r.Cloud.Capacity(t, machines)
 	for _, request := range refused {
 		request.Request.Attempt++
@@ -164,7 +164,7 @@ func (r *run) quotaTyped(t *testing.T, p provider.Provider) {
 // quiet is how long the suite waits for calls that must not come.
 const quiet = 150 * time.Millisecond
 
-// throttling: a refused call is followed by none for as long as was asked, whoever wants to call.
+// throttling checks that a rate-limit error pauses all callers for the requested time.
 func (r *run) throttling(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	r.Cloud.Throttle(t, 1, 2*quiet)
@@ -252,7 +252,7 @@ func (r *run) refusedCredentials(t *testing.T, _ provider.Provider) {
 	r.unauthorized(t, r.Cloud.WrongCredentials(t, r.cluster))
 }
 
-// unauthorized: each call says in one line which provider it is and what to do, and no secret.
+// unauthorized checks that each call returns a one-line error with the provider's name and a remedy, and without secrets.
 func (r *run) unauthorized(t *testing.T, p provider.Provider) {
 	check := func(what string, err error) {
 		t.Helper()

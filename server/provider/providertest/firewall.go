@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// peer is a second pool, whose machines the rules of the first name.
+// peer is a second pool, used as a source in the first pool's rules.
 const peer = "peer"
 
 func ruleOf(protocol string, port uint16, from string) provider.FirewallRule {
@@ -25,7 +25,7 @@ func (r *run) firewall(t *testing.T, p provider.Provider, pool string, rules ...
 	return provider.Firewall{ClusterID: r.cluster, ClusterName: r.cluster, Pool: pool, Network: r.networkOf(t, p), Rules: rules}
 }
 
-// groups returns the provider's groups; those that a failed test leaves are deleted.
+// groups returns p as FirewallGroups, or fails the test.
 func (r *run) groups(t *testing.T, p provider.Provider) provider.FirewallGroups {
 	t.Helper()
 	groups, ok := p.(provider.FirewallGroups)
@@ -42,7 +42,7 @@ func (r *run) ensure(t *testing.T, groups provider.FirewallGroups, f provider.Fi
 	}
 }
 
-// deleteGroup deletes a group that no machine uses, or will not soon.
+// deleteGroup deletes a group, retrying until no machine uses it.
 func (r *run) deleteGroup(t *testing.T, groups provider.FirewallGroups, pool string) {
 	t.Helper()
 	r.eventually(t, "the group of "+pool+" can be deleted", func() (bool, any) {
@@ -81,7 +81,7 @@ func (r *run) hasGroups(t *testing.T, groups provider.FirewallGroups, wanted ...
 	})
 }
 
-// firewallConverges goes from nothing to many rules to others, and back from what a person changed by hand.
+// firewallConverges checks that rules are created and replaced, and that manual changes are reverted.
 func (r *run) firewallConverges(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
 	r.hasGroups(t, groups)
@@ -128,7 +128,7 @@ func (r *run) firewallConverges(t *testing.T, p provider.Provider) {
 	r.firewallPackets(t, p, groups)
 }
 
-// firewallPlan says what EnsureFirewall does and changes nothing.
+// firewallPlan checks that PlanFirewall describes the changes without making them.
 func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
 	kept, removed, added := ruleOf("tcp", 22, "0.0.0.0/0"), fromPool("tcp", 2181, pool), ruleOf("udp", 53, "10.0.0.0/8")

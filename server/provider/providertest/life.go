@@ -86,7 +86,7 @@ func (r *run) userDataLimit(t *testing.T, p provider.Provider) {
 	r.once(t, p, request)
 }
 
-// life is one machine from launch to end, with everything repeated and with a provider that was restarted.
+// life follows a machine from launch to termination, repeating each call and restarting the provider.
 func (r *run) life(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	first := r.launch(t, p, request)
@@ -127,7 +127,7 @@ func (r *run) concurrent(t *testing.T, p provider.Provider) {
 	ids := make([]string, calls)
 	var wait sync.WaitGroup
 	for n := range calls {
-		// The even ones are by another server that took over.
+		// Every other launch comes from a new leader.
 		by := p
 		if n%2 == 1 {
 			by = r.New(t, r.cluster)
@@ -149,7 +149,7 @@ func (r *run) concurrent(t *testing.T, p provider.Provider) {
 	r.terminate(t, p, i)
 }
 
-// cutOff cuts a launch off while it is at work: whatever it did, the next call must end in one machine.
+// cutOff checks that retrying an interrupted launch results in exactly one machine.
 func (r *run) cutOff(t *testing.T, p provider.Provider) {
 	for _, after := range []time.Duration{time.Millisecond, 5 * time.Millisecond, 50 * time.Millisecond} {
 		request := r.request(t, p)
@@ -181,7 +181,7 @@ func (r *run) isolation(t *testing.T, p provider.Provider) {
 	if _, err := other.Console(t.Context(), mine.MachineID, mine.ProviderID); err == nil {
 		t.Error("another cluster reads the machine's console")
 	}
-	// That of an absent one must not delete it either; whether it is an error is not said.
+	// Prune must not delete the machine either. It may or may not return an error.
 	_ = other.Prune(t.Context(), mine.MachineID, "none")
 	if again := r.launch(t, p, request); again.ProviderID != mine.ProviderID {
 		t.Errorf("another cluster terminated the machine: %v became %v", mine, again)
@@ -190,7 +190,7 @@ func (r *run) isolation(t *testing.T, p provider.Provider) {
 	r.terminate(t, p, mine)
 }
 
-// lateLaunch is what a leader that was deposed while it launched may still do.
+// lateLaunch checks that a deposed leader's late launch does not recreate a terminated machine.
 func (r *run) lateLaunch(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	r.once(t, p, request)
@@ -202,7 +202,7 @@ func (r *run) lateLaunch(t *testing.T, p provider.Provider) {
 	}
 }
 
-// pruneKeeps: there being no such instance to keep, none may be deleted.
+// pruneKeeps checks that Prune deletes nothing if the instance to keep does not exist.
 func (r *run) pruneKeeps(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	i := r.launch(t, p, request)
@@ -210,7 +210,7 @@ func (r *run) pruneKeeps(t *testing.T, p provider.Provider) {
 	if err := p.Prune(t.Context(), i.MachineID, i.ProviderID); err != nil {
 		t.Errorf("Prune without duplicates: %v", err)
 	}
-	// Whether this is an error is not said.
+	// The contract does not specify whether this is an error.
 	_ = p.Prune(t.Context(), i.MachineID, i.ProviderID+"0")
 	if again := r.launch(t, p, request); again.ProviderID != i.ProviderID {
 		t.Errorf("Prune deleted the last instance: %v became %v", i, again)
@@ -258,7 +258,7 @@ func (r *run) sendsChoice(t *testing.T, p provider.Provider) {
 	}
 }
 
-// spot returns w for capacity that may be taken back.
+// spot returns a copy of w that asks for spot capacity.
 func spot(w *provisionrv1.Wish, fallback bool) *provisionrv1.Wish {
 	w = proto.CloneOf(w)
 	w.Spot = &provisionrv1.Spot{Fallback: fallback}

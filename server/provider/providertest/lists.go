@@ -45,14 +45,14 @@ func (r *run) pagination(t *testing.T, p provider.Provider) {
 	if page := p.Capabilities().ListPage; r.Cloud.Calls != nil && page > 0 {
 		before := r.Cloud.Calls()
 		r.list(t, p)
-		// One more may find that there is nothing more, and a few list what machines left behind.
+		// Allow for a final empty page and for the lists of leftovers.
 		if calls, most := r.Cloud.Calls()-before, uint64(len(ids)/page+6); calls > most {
 			t.Errorf("listing %d machines took %d calls, more than %d for pages of %d", len(ids), calls, most, page)
 		}
 	}
 }
 
-// brokenList fails in the midst of its pages: an error must say that it is not complete.
+// brokenList checks that a list that fails between pages ends with an error.
 func (r *run) brokenList(t *testing.T, p provider.Provider) {
 	_, empty := r.fill(t, p)
 	defer empty()

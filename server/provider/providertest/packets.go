@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// firewallPackets sends packets through what the cloud makes of each form of rule.
+// firewallPackets runs Packets against the provider's groups.
 func (r *run) firewallPackets(t *testing.T, p provider.Provider, groups provider.FirewallGroups) {
 	Packets(t, pool, func(wanted []provider.FirewallRule) (rules []provider.FirewallRule) {
 		r.ensure(t, groups, r.firewall(t, p, pool, wanted...))
@@ -26,9 +26,8 @@ func (r *run) firewallPackets(t *testing.T, p provider.Provider, groups provider
 	}
 }
 
-// Packets gives a pool's group each form of rule, and sends packets of everybody through what the cloud then has, which ensure
-// returns, and through the machines' own policy. The port of the deny proof is the one that the cloud lets through for the
-// machine to drop.
+// Packets checks each form of rule by evaluating packets against both the cloud's rules, which ensure installs and returns, and the
+// machines' own policy. The cloud may admit more than the machine only on the port of the deny proof.
 func Packets(t *testing.T, pool string, ensure func([]provider.FirewallRule) []provider.FirewallRule) {
 	world := firewalltest.World(pool)
 	for _, c := range firewalltest.Cases(pool) {

@@ -22,7 +22,7 @@ import (
 // pool that the suite's machines belong to.
 const pool = "pt"
 
-// run is one run with a cluster of its own, so that runs beside each other or after a failure do not meet.
+// run is one run of the suite. It has its own cluster id, which isolates it from concurrent and failed runs.
 type run struct {
 	Config
 	cluster string
@@ -254,7 +254,7 @@ func (r *run) list(t *testing.T, p provider.Provider) map[string]provider.Instan
 // poll bounds the time between two lists.
 const poll = 200 * time.Millisecond
 
-// eventually polls, ever slower, until done; the lag of lists is the provider's own.
+// eventually polls with backoff until done, to allow for stale lists.
 func (r *run) eventually(t *testing.T, what string, done func() (ok bool, found any)) {
 	t.Helper()
 	deadline, wait := time.Now().Add(r.Timeout), 2*time.Millisecond

@@ -16,11 +16,11 @@ import (
 	"github.com/provisionr/provisionr/server/host/rootfs"
 )
 
-// probeDeadline is what the distribution's kernel has to start with KVM. It takes a second or two.
+// probeDeadline bounds the test boot with KVM, which normally takes a second or two.
 const probeDeadline = 30 * time.Second
 
-// likely is the accelerator, and whether that is certain: a host may offer KVM and then run no kernel with it. While the
-// distribution's kernel, which proves it, is not there, KVM is only likely. What is certain is found once.
+// likely returns the accelerator and whether the choice is proven. Some hosts offer KVM but cannot boot with it, so KVM is unproven
+// until a built image provides a kernel to test. A proven choice is cached.
 func (p *Provider) likely(ctx context.Context) (accelerator string, proven bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,7 +55,7 @@ func (p *Provider) likely(ctx context.Context) (accelerator string, proven bool,
 	return p.accelerator, true, nil
 }
 
-// anyKernel is that of an image that is built, of whatever release.
+// anyKernel returns the kernel of any built image.
 func (p *Provider) anyKernel() (path string, ok bool) {
 	for _, r := range rootfs.Releases() {
 		if i, ok := p.builder.Ready(r); ok {
@@ -115,7 +115,7 @@ func probe(ctx context.Context, kernel string) error {
 	return nil
 }
 
-// availableMiB is how much memory programs can still have (proc_meminfo(5), MemAvailable).
+// availableMiB returns the host's available memory (proc_meminfo(5), MemAvailable).
 func availableMiB() (int64, error) {
 	info, err := os.ReadFile("/proc/meminfo")
 	if err != nil {

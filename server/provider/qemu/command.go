@@ -17,7 +17,7 @@ const (
 	tcg = "tcg"
 )
 
-// machine is what QEMU is to emulate. It is written down as JSON, for the next boot of the host.
+// machine describes a virtual machine. It is stored as JSON, for a restart after the host reboots.
 type machine struct {
 	ID, Name string
 	// Dir is the machine's directory.
@@ -26,7 +26,7 @@ type machine struct {
 	CPUs        uint32
 	MemoryMiB   uint32
 	Image       image.Image
-	// Disks are the paths of those beside the root disk.
+	// Disks are the paths of the data disks.
 	Disks []string
 	// Link is the name of the tap.
 	Link string
@@ -40,12 +40,12 @@ const (
 
 func dataDisk(n int) string { return fmt.Sprintf("disk-%d.qcow2", n) }
 
-// arguments of qemu-system-x86_64 (qemu(1)), which is to be run in the machine's directory. It goes to the background when
-// all devices are there, with the machine stopped before its first instruction. help is what this QEMU says of its arguments.
+// arguments returns the arguments of qemu-system-x86_64 (qemu(1)), which must run in the machine's directory. QEMU daemonizes once
+// the devices are set up, with the machine paused before its first instruction. help is the output of -help.
 func (m machine) arguments(help string) []string {
 	args := []string{
 		"-name", "guest=" + m.Name, "-uuid", uuid(m.ID), "-nodefaults", "-no-user-config", "-display", "none", "-S", "-daemonize", "-pidfile", pidFile,
-		// The sandbox cannot deny to fork: -daemonize does.
+		// The sandbox must allow fork, which -daemonize needs.
 		"-sandbox", "on,obsolete=deny,resourcecontrol=deny",
 		"-machine", "q35,usb=off,vmport=off", "-accel", m.accel(), "-cpu", m.cpu(),
 		"-smp", strconv.Itoa(int(m.CPUs)), "-m", strconv.Itoa(int(m.MemoryMiB)) + "M",
@@ -66,8 +66,8 @@ func (m machine) arguments(help string) []string {
 	return append(args, m.disk("seed", filepath.Join(m.Dir, seedFile))...)
 }
 
-// user has QEMU open its files, and be a user that owns nothing from then on. QEMU 9.1 brought -run-with for that, and 10.0 has no
-// -runas any more (QEMU, "Removed features").
+// user returns the arguments that make QEMU drop to an unprivileged user after opening its files. QEMU 9.1 added -run-with for
+// that, and 10.0 removed -runas (QEMU, "Removed features").
 func (m machine) user(help string) []string {
 	ids := fmt.Sprintf("%[1]d:%[1]d", host.IDBase(m.ID))
 	if strings.Contains(help, "user=uid:gid") {
@@ -80,7 +80,7 @@ func (m machine) user(help string) []string {
 // memory; a boot of the distribution translates about half of that.
 const translatedMiB = 256
 
-// overheadMiB is what QEMU itself takes, about.
+// overheadMiB estimates the memory that QEMU itself uses.
 func overheadMiB(accelerator string) int64 {
 	if accelerator == tcg {
 		return 96 + translatedMiB
@@ -106,8 +106,8 @@ func (m machine) cpu() string {
 	return "max"
 }
 
-// disk attaches a file by NVMe, which our kernel has built in, or by virtio, which every image with an initial RAM disk can
-// boot from. What a machine has synced is on the host's disk: it is started again after the host has crashed.
+// disk attaches a file by NVMe, which our kernel has built in, or by virtio, which every image with an initial RAM disk can boot
+// from. Guest syncs reach the host's disk, because machines are restarted after a host crash.
 func (m machine) disk(name, path string) []string {
 	format, readOnly := "qcow2", filepath.Base(path) == seedFile
 	if readOnly {

@@ -22,7 +22,7 @@ import (
 
 // Config of a Provider.
 type Config struct {
-	// Site is where it keeps its machines. The default of its name is qemu.
+	// Site is where the provider keeps its machines. Its name defaults to qemu.
 	host.Site
 	// Spec of the Provider object. Default: an empty one.
 	Spec *provisionrv1.QemuProvider
@@ -32,7 +32,7 @@ type Config struct {
 type Provider struct {
 	config Config
 	log    *slog.Logger
-	// scope marks what is the provider's on the host.
+	// scope marks this provider's resources on the host.
 	scope    string
 	archive  *archive.Archive
 	machines *machines.Store
@@ -78,7 +78,7 @@ func (c *Config) complete() error {
 	return c.Complete()
 }
 
-// Capabilities implements provider.Provider. A launch is over when Launch returns or the server is dead: nothing settles.
+// Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
 }
@@ -91,8 +91,8 @@ func (p *Provider) EnsureNetwork(ctx context.Context, object *provisionrv1.Netwo
 // Prune implements provider.Provider: a machine has one directory, so there are no duplicates.
 func (p *Provider) Prune(context.Context, string, string) error { return nil }
 
-// Prepare returns the path of the image of machines whose pool names no operating system, and builds it when there is none: two
-// to three minutes, with lines to Config.Progress. Concurrent calls, also of other processes, build once.
+// Prepare returns the path of the default image, building it if needed. A build takes two to three minutes and reports to
+// Archive.Progress. Concurrent calls share one build, even across processes.
 func (p *Provider) Prepare(ctx context.Context) (string, error) {
 	i, err := p.builder.Ensure(ctx, rootfs.Default())
 	return i.Path, err
@@ -101,10 +101,9 @@ func (p *Provider) Prepare(ctx context.Context) (string, error) {
 // trimInterval is how often Run bounds the consoles' logs.
 const trimInterval = 10 * time.Second
 
-// Run serves on the gateways of all networks, present and future, until ctx ends: the package proxy and the time. Networks
-// that it finds in DataDir are recreated first, and machines that existed when the host went down are started again. It bounds the
-// machines' console logs. It also builds the distribution's image when there is none, because a Launch may have less time than that
-// takes.
+// Run serves the package proxy and NTP on every network's gateway until ctx ends. Networks that it finds in DataDir are recreated
+// first, and machines that existed when the host went down are started again. It bounds the machines' console logs. It also builds
+// the distribution's image when there is none, because a Launch may have less time than that takes.
 func (p *Provider) Run(ctx context.Context) error {
 	proxy, err := p.archive.Proxy()
 	if err != nil {

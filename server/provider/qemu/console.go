@@ -16,7 +16,7 @@ const (
 	consoleFile = "console.log"
 	// consoleLimit bounds Console's answer, and what is kept of a log that was bounded, in bytes.
 	consoleLimit = 64 << 10
-	// logLimit is what a console's log may grow to before it is bounded. It grows beyond only while no server runs.
+	// logLimit is the size in bytes at which a console log is trimmed. Logs are not trimmed while no server runs.
 	logLimit = 1 << 20
 )
 
@@ -33,12 +33,11 @@ func (p *Provider) Console(_ context.Context, machineID, _ string) (string, erro
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", provider.Errorf(provider.Unknown, "cannot read the console of machine %s: %w", machineID, err)
 	}
-	// A broken character is replaced by one that is no longer than it.
+	// A one-byte replacement keeps the text within the limit.
 	return strings.ToValidUTF8(string(text), "?"), nil
 }
 
-// trim cuts a log that is too long down to its end. QEMU appends to it: what is written between the reading and the cut is
-// lost, no more.
+// trim cuts an oversized log down to its tail. Output that QEMU appends between the read and the truncation is lost.
 func trim(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// uuid is the machine's for ever (RFC 9562, version 8).
+// uuid derives a machine's UUID from its id (RFC 9562, version 8).
 func uuid(id string) string {
 	sum := sha256.Sum256([]byte("uuid:" + id))
 	u := sum[:16]
@@ -21,7 +21,7 @@ func uuid(id string) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// makeDisks makes the overlay on the base image and the further disks, and returns the latter. Those that are kept are there.
+// makeDisks creates the root overlay and the data disks, and returns the paths of the data disks. Kept disks must exist already.
 func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) ([]string, error) {
 	dir := p.machines.Path(request.GetMachineId())
 	if err := create(ctx, filepath.Join(dir, rootDisk), max(o.disk, o.image.Size), "-b", o.image.Path, "-F", o.image.Format); err != nil {
@@ -42,8 +42,8 @@ func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRe
 	return all, nil
 }
 
-// create makes an image, under a name of its own at first: a server that was killed may have left a qemu-img that holds the
-// image it was making.
+// create creates an image under a random name and then renames it, because a qemu-img left by a killed server may still lock its
+// file.
 func create(ctx context.Context, file string, size int64, options ...string) error {
 	temp := file + "." + rand.Text()
 	args := append([]string{"create", "-q", "-f", "qcow2"}, options...)

@@ -18,8 +18,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// keptDir has the disks that outlive their machines: disks/SLOT/NUMBER.qcow2. Whose one is, is not written down: the machine of
-// the slot that has a directory, and the disk's number in its request, has it.
+// keptDir holds the kept disks, as disks/SLOT/NUMBER.qcow2. A disk's holder is not stored: it is the slot's existing machine whose
+// request lists the disk.
 const keptDir = "disks"
 
 const keptSuffix = ".qcow2"
@@ -28,7 +28,7 @@ func (p *Provider) keptPath(slot string, number uint32) string {
 	return filepath.Join(p.config.DataDir, keptDir, slot, strconv.FormatUint(uint64(number), 10)+keptSuffix)
 }
 
-// lockSlot keeps two launches of a slot apart. No machine's id has a dot.
+// lockSlot serializes access to a slot's disks. The dot keeps the lock's name distinct from machine ids.
 func (p *Provider) lockSlot(ctx context.Context, slot string) (*files.Lock, error) {
 	return p.machines.Lock(ctx, slot+".disks")
 }
@@ -54,8 +54,8 @@ func (p *Provider) holder(slot string, number uint32) (string, error) {
 	return "", nil
 }
 
-// keep makes sure that the slot's disks are there and nobody else's, sizes in bytes. The caller has the slot's lock. What there
-// is on a disk stays: it grows where it is too small.
+// keep creates or grows the slot's kept disks, preserving their data. Sizes are in bytes. It returns Held if another machine has
+// one of them. The caller holds the slot's lock.
 func (p *Provider) keep(ctx context.Context, request *provisionrv1.LaunchRequest, further []int64) error {
 	slot := request.GetSlot()
 	for _, n := range request.GetKeptDisks() {
@@ -172,6 +172,6 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return host.Unknown("cannot delete disk "+id+": %w", err)
 	}
-	_ = os.Remove(filepath.Dir(path)) // unless there are others
+	_ = os.Remove(filepath.Dir(path)) // fails if the slot has other disks
 	return nil
 }

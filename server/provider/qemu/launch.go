@@ -24,10 +24,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// startTimeout bounds the making of one machine, which takes about half a second.
+// startTimeout bounds the start of a machine, which normally takes half a second.
 const startTimeout = time.Minute
 
-// List implements provider.Provider: what has a directory.
+// List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return p.machines.List(ctx, func(id string) (provider.Instance, error) { return p.instance(ctx, id) })
 }
@@ -72,18 +72,18 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	case err != nil:
 		return fail(err)
 	}
-	// What an interrupted launch left is removed: it has not run.
+	// Remove the remains of an interrupted launch. That machine never ran.
 	if err := p.destroy(ctx, id); err != nil {
 		return fail(err)
 	}
 	if err := order.fits(); err != nil {
 		return provider.Instance{}, err
 	}
-	// A caller that gives up must not leave a half: making a machine is short.
+	// Ignore cancellation, which would leave a half-started machine. Starting is quick.
 	making, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
 	if kept := launch.Request.GetKeptDisks(); len(kept) > 0 {
-		// The machine has the disks from the moment that it has a directory.
+		// Hold the lock until the machine's directory exists, which makes it the disks' holder.
 		slot, err := p.lockSlot(making, launch.Request.GetSlot())
 		if err != nil {
 			return fail(err)
@@ -120,7 +120,7 @@ func (p *Provider) resume(ctx context.Context, id string) (bool, error) {
 	return true, p.release(ctx, id)
 }
 
-// release lets a recorded machine run, and marks it. Both may be repeated.
+// release unpauses a recorded machine and marks it as started. It is idempotent.
 func (p *Provider) release(ctx context.Context, id string) error {
 	dir := p.machines.Path(id)
 	_, err := ask(ctx, dir, func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("cont", nil) })
@@ -136,7 +136,7 @@ func (p *Provider) release(ctx context.Context, id string) error {
 	return files.WriteJSON(path, r)
 }
 
-// start makes a machine of which nothing is there.
+// start creates and boots a new machine.
 func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, o *order) error {
 	id := launch.Request.GetMachineId()
 	if err := p.machines.Commit(launch.Request); err != nil {
@@ -187,7 +187,7 @@ func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 		return err
 	}
 	var out bytes.Buffer
-	// Once it is another user, no program that it may execute makes it root again (setpriv(1), of the essential util-linux).
+	// With --no-new-privs, QEMU cannot regain root after dropping it. setpriv(1) is part of the essential package util-linux.
 	cmd := exec.CommandContext(ctx, "setpriv", append([]string{"--no-new-privs", "--", "qemu-system-x86_64"}, m.arguments(string(help))...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = m.Dir, &out, &out
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
@@ -222,7 +222,7 @@ type order struct {
 	image           image.Image
 	accelerator     string
 	cpus, memoryMiB uint32
-	// disk is the size of the root disk in bytes, 0 for the image's own; further are those of further disks.
+	// disk is the size of the root disk in bytes, or 0 for the image's size. dataDisks holds the sizes of the others.
 	disk    int64
 	further []int64
 }

@@ -21,7 +21,7 @@ type record struct {
 	Process process.Process
 	// Started records that QEMU was instructed to run the machine. The machine may be running even if it is false.
 	Started bool
-	// Machine is what the process emulates. Releases that did not start machines again left it out.
+	// Machine is needed for a restart. It is missing in records of older releases.
 	Machine machine
 }
 
@@ -29,13 +29,13 @@ type record struct {
 type stage int
 
 const (
-	// absent: nothing has run, or nothing that matters: the machine can be recreated.
+	// absent: the machine has never run and can be recreated.
 	absent stage = iota
 	// paused: QEMU exists and is recorded, but may not have been instructed to run.
 	paused
 	// started: the machine runs.
 	started
-	// ended: the machine has run.
+	// ended: QEMU has exited.
 	ended
 )
 
@@ -44,12 +44,11 @@ func (p *Provider) linkName(id string) string {
 	return "pvt" + host.Digest("tap", p.config.ClusterID, p.config.Name, id)
 }
 
-// providerID is the provider's own name of a machine.
 func (p *Provider) providerID(machine string) string { return p.config.Name + "/" + machine }
 
 func (p *Provider) group(id string) (cgroup.Group, error) { return cgroup.Of(p.scope, id) }
 
-// instance reads the state of a machine from its directory. fs.ErrNotExist says that there is none.
+// instance reads the state of a machine from its directory. It returns fs.ErrNotExist if there is no such machine.
 func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, error) {
 	request, err := p.machines.Request(id)
 	if err != nil {
@@ -57,7 +56,7 @@ func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, 
 	}
 	instance := provider.Instance{MachineID: id, ProviderID: p.providerID(id), State: provider.Stopped}
 	if instance.Address, err = netip.ParseAddr(request.GetAddress()); err != nil {
-		return instance, nil // a half state of Terminate: it is there, and has to go
+		return instance, nil // partly removed; listed so that Terminate is repeated
 	}
 	at, err := p.stage(id)
 	if err != nil {
@@ -80,7 +79,7 @@ func (p *Provider) stage(id string) (stage, error) {
 	return at, err
 }
 
-// recorded reads what is written down of a machine's process, and how far its launch has come.
+// recorded returns a machine's record and launch stage.
 func (p *Provider) recorded(id string) (r record, at stage, err error) {
 	err = files.ReadJSON(filepath.Join(p.machines.Path(id), recordFile), &r)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -102,13 +101,12 @@ func (p *Provider) recorded(id string) (r record, at stage, err error) {
 	case alive:
 		return r, paused, nil
 	default:
-		// Without the mark it may have run all the same: its token may be used up.
+		// Even if Started is false, the machine may have run and used its token.
 		return r, ended, nil
 	}
 }
 
-// crashed asks QEMU whether the machine has come to an end that it does not leave by itself. Not to get an answer says
-// nothing: the process is there.
+// crashed reports whether QEMU has stopped the guest permanently. A failed query does not count, since the process still exists.
 func (p *Provider) crashed(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

@@ -17,7 +17,7 @@ const socketName = "qmp.sock"
 const (
 	// qmpTimeout bounds a conversation; QEMU answers within milliseconds unless its host is overloaded.
 	qmpTimeout = 5 * time.Second
-	// statusTimeout bounds the question for the state, which a list puts to one machine after the other.
+	// statusTimeout bounds a status query. It is short because List queries machines sequentially.
 	statusTimeout = time.Second
 	// lineLimit bounds one message of QEMU's.
 	lineLimit = 1 << 20
@@ -29,14 +29,14 @@ type monitor struct {
 	lines *bufio.Scanner
 }
 
-// dial connects to the machine whose directory it is. A socket's path may have 107 bytes at most (unix(7)), which a
-// directory may have already: it is reached through an open descriptor.
+// dial connects to the QMP socket in dir. It goes through an open descriptor, because socket paths are limited to 107 bytes
+// (unix(7)).
 func dial(ctx context.Context, dir string) (*monitor, error) {
 	d, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = d.Close() }() // only a way
+	defer func() { _ = d.Close() }() // only read
 	ctx, cancel := context.WithTimeout(ctx, qmpTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketName))
@@ -47,7 +47,7 @@ func dial(ctx context.Context, dir string) (*monitor, error) {
 	return greet(conn, deadline)
 }
 
-// greet reads QEMU's greeting and leaves the negotiation of capabilities. The deadline is the whole conversation's.
+// greet reads QEMU's greeting and negotiates capabilities. The deadline applies to the whole connection.
 func greet(conn net.Conn, deadline time.Time) (*monitor, error) {
 	m := &monitor{conn: conn, lines: bufio.NewScanner(conn)}
 	m.lines.Buffer(nil, lineLimit)
@@ -113,7 +113,7 @@ func (m *monitor) status() (string, error) {
 
 func (m *monitor) close() error { return m.conn.Close() }
 
-// ask connects for one question.
+// ask runs one query on a new connection.
 func ask[T any](ctx context.Context, dir string, question func(*monitor) (T, error)) (T, error) {
 	m, err := dial(ctx, dir)
 	if err != nil {

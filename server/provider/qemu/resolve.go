@@ -18,14 +18,14 @@ import (
 const (
 	// architecture of all machines.
 	architecture = "amd64"
-	// What a machine has where its pool does not say. The distribution boots in 512 MiB with room for its agent.
+	// Default sizes. The distribution boots in 512 MiB with room for its agent.
 	defaultMemoryMiB = 512
 	defaultDiskGiB   = 10
-	// acceleratorKey is where a choice has the accelerator.
+	// acceleratorKey is the key of the accelerator in Choice.extra.
 	acceleratorKey = "accelerator"
 )
 
-// defaultCPUs is two where the host has them: a boot has things to do at the same time.
+// defaultCPUs is two if the host has that many, because booting benefits from parallelism.
 func defaultCPUs() uint32 { return uint32(min(2, runtime.NumCPU())) }
 
 // placed is a machine's placement.
@@ -34,9 +34,8 @@ type placed struct {
 	address netip.Prefix
 }
 
-// Resolve implements provider.Provider. There are no machine types, no spot capacity and no prices: a wish for them is
-// either impossible or met by any machine. It refuses more machines than the host's memory can hold besides those of the
-// pool that run already.
+// Resolve implements provider.Provider. There are no machine types, spot capacity or prices. It returns QuotaExceeded if the pool's
+// missing machines do not fit in the host's available memory.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	refuse := func(err error) (*provisionrv1.Offer, error) {
 		return nil, host.Unknown("cannot run virtual machines for pool "+w.GetPool()+": %w", err)
@@ -101,7 +100,7 @@ func redact(url string) string {
 	return scheme + "://" + authority[strings.LastIndexByte(authority, '@')+1:] + "/" + path
 }
 
-// wanted refuses what virtual machines of this host cannot be.
+// wanted rejects hardware and images that this provider does not support.
 func wanted(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) error {
 	refuse := func(format string, args ...any) error { return provider.Errorf(provider.Invalid, format, args...) }
 	if runtime.GOARCH != architecture {
@@ -165,7 +164,7 @@ func (p *Provider) running(pool string) (int64, error) {
 	for _, id := range ids {
 		request, err := p.machines.Request(id)
 		if err != nil || request.GetPool() != pool {
-			continue // removed meanwhile, or another's
+			continue // just removed, or in another pool
 		}
 		if at, err := p.stage(id); err == nil && (at == started || at == paused) {
 			n++
@@ -222,7 +221,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	return o, nil
 }
 
-// fits refuses what the host has no memory for now.
+// fits returns NoCapacity if the host has too little memory available.
 func (o *order) fits() error {
 	free, err := availableMiB()
 	if err != nil {
@@ -237,7 +236,7 @@ func (o *order) fits() error {
 // ensureImage returns the image to boot from, building or downloading it when needed.
 func (p *Provider) ensureImage(ctx context.Context, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) (image.Image, error) {
 	if i.GetUrl() == "" {
-		release, _ := rootfs.Find(os) // wanted has checked it
+		release, _ := rootfs.Find(os) // validated by checkSupported
 		return p.builder.Ensure(ctx, release)
 	}
 	found, err := p.fetcher.Ensure(ctx, image.Source{URL: i.GetUrl(), SHA256: i.GetSha256()})

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/host/network"
 )
 
-// abandoned says whether the host has booted since a machine was started, or a server ended before it let one run.
+// abandoned reports whether a machine was stopped by a host reboot, or left paused by a server that exited.
 func (p *Provider) abandoned(id string) bool {
 	r, at, err := p.recorded(id)
 	return err == nil && (at == paused || at == ended && r.Machine.ID == id && r.Process.Outlived())
@@ -16,7 +16,7 @@ func (p *Provider) abandoned(id string) bool {
 
 // restart starts an abandoned machine. Its network must be there.
 func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequest) error {
-	// A server that ends now must not leave a half.
+	// Ignore cancellation, which would leave a half-started machine.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
 	r, at, err := p.recorded(request.GetMachineId())
@@ -30,7 +30,7 @@ func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequ
 	if err != nil {
 		return err
 	}
-	// What is left of its process, were there any, would hold its link.
+	// A leftover process would keep the tap device busy.
 	group, err := p.group(r.Machine.ID)
 	if err == nil {
 		err = errors.Join(group.Destroy(ctx), network.RemoveLink(r.Machine.Link))

@@ -15,10 +15,9 @@ func (p *Provider) destroy(ctx context.Context, id string) error {
 	return p.machines.Destroy(ctx, p.scope, id, p.linkName(id))
 }
 
-// Cleanup removes everything that this provider made on the host, and DataDir: machines, links, rules, cgroups, and the
-// switch for forwarding. It needs no running server, but none may be running. It may be repeated. Images stay in the cache, and
-// disks that are kept stay in DataDir.
+// Cleanup removes the provider's machines, links, rules, cgroups and DataDir, and restores the host's sysctls. Cached images and
+// kept disks remain. It is idempotent. No server may be running.
 func (p *Provider) Cleanup(ctx context.Context) error {
-	_ = os.Remove(filepath.Join(p.config.DataDir, keptDir)) // where it is empty
+	_ = os.Remove(filepath.Join(p.config.DataDir, keptDir)) // fails unless it is empty
 	return p.machines.Cleanup(ctx, p.scope, p.networks, func(ctx context.Context, id string) error { return p.Terminate(ctx, id, "") })
 }

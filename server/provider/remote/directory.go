@@ -45,8 +45,8 @@ func NewDirectory(c Config) (*Directory, error) {
 	return &Directory{c}, nil
 }
 
-// Provider returns the provider of that name: the one that runs here, or one that calls its owner. The latter has firewall
-// groups where its capabilities say so.
+// Provider returns the named provider, or a client for it if another member owns it. The client implements FirewallGroups if
+// Capabilities.Grouped is set.
 func (d *Directory) Provider(name string) (provider.Provider, error) {
 	if owner := d.config.Owner(name); owner != "" && owner != d.config.Self {
 		c := &client{name: name, owner: owner, conns: d.config.Conns, capabilities: d.config.Capabilities(name)}
@@ -77,7 +77,7 @@ func (c *client) service(ctx context.Context) (memberv1.ProviderServiceClient, e
 
 func (c *client) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return func(yield func(provider.Instance, error) bool) {
-		// The stream ends with this context where the caller stops early.
+		// Cancel the stream if the caller stops early.
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		service, err := c.service(ctx)

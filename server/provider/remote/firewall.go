@@ -21,7 +21,7 @@ func (s *Server) groups(name string) (provider.FirewallGroups, error) {
 	return groups, nil
 }
 
-// EnsureFirewall makes a group right on this host.
+// EnsureFirewall updates a group on this host.
 func (s *Server) EnsureFirewall(ctx context.Context, r *memberv1.FirewallRequest) (*memberv1.EnsureFirewallResponse, error) {
 	groups, err := s.groups(r.GetProvider())
 	if err != nil {

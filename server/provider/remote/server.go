@@ -15,7 +15,7 @@ type Providers interface {
 	Provider(name string) (provider.Provider, error)
 }
 
-// Server is the ProviderService of a member. It checks no caller: register it only where none but members can call.
+// Server is the ProviderService of a member. It does not authorize callers, so register it only on a server restricted to members.
 type Server struct {
 	memberv1.UnimplementedProviderServiceServer
 	providers Providers

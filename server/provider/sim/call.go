@@ -48,7 +48,7 @@ type bucket struct {
 	last   time.Time
 }
 
-// slack forgives what both sides' arithmetic differs by.
+// slack absorbs rounding differences between client and server.
 const slack = 1e-6
 
 // take takes a token, or says when there will be one.
@@ -66,8 +66,8 @@ func (b *bucket) take(now time.Time) (after time.Duration, ok bool) {
 	return 0, true
 }
 
-// call makes one call of the API: it waits for the limiter, then half of the latency, acts, and waits the other half. What
-// breaks it before or after comes from the faults that were set, and from the seed. An error of act is the answer.
+// call makes one API call: it waits for the limiter and half the latency, runs act, and waits the other half. Injected or random
+// faults may occur before or after act.
 func (p *Provider) call(ctx context.Context, op, machineID string, act func() error) error {
 	if err := p.limiter.Wait(ctx, op); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (c *Cloud) serve(op, machineID string, act func() error) error {
 	return nil
 }
 
-// admit refuses what comes too fast.
+// admit enforces the rate limits.
 func (c *Cloud) admit(op string) error {
 	refuse := func(after time.Duration) error {
 		err := provider.Errorf(provider.RateLimited, "simulated: too many calls of %s", op)
@@ -179,11 +179,11 @@ func (c *Cloud) fate(op, machineID string) (before, after bool) {
 	return false, false
 }
 
-// random returns the generator for what the words name.
+// random returns a generator determined by the seed and the words.
 func (c *Cloud) random(words ...string) *rand.Rand {
 	h := fnv.New64a()
 	for _, w := range words {
-		// A hash takes everything.
+		// Writing to a hash never fails.
 		_, _ = h.Write([]byte(w))
 		_, _ = h.Write([]byte{0})
 	}

@@ -15,7 +15,7 @@ import (
 // Cloud is an account with the machines of any number of clusters. Set its fields before use; all methods may be called
 // concurrently. The zero value is ready.
 type Cloud struct {
-	// Seed of all that is random.
+	// Seed of all randomness.
 	Seed uint64
 	// Latency is how long each call takes, half of it before it acts. Zero: none.
 	Latency time.Duration
@@ -25,8 +25,8 @@ type Cloud struct {
 	Lag time.Duration
 	// Capabilities of its providers; UserDataLimit 0 is 16 KiB, and ListPage 0 lists everything in one call.
 	Capabilities provider.Capabilities
-	// Limits are the token buckets of the API by op; calls beyond them are refused, and the limiter that all providers of
-	// this Cloud share keeps them. Nil: no limits.
+	// Limits are the token buckets of the API by op; calls beyond them are refused, and the limiter that all providers of this Cloud
+	// share respects them. Nil: no limits.
 	Limits map[string]provider.Bucket
 	// CallsPerSecond bounds all calls together in the limiter. Zero: no bound.
 	CallsPerSecond float64
@@ -52,7 +52,7 @@ type Cloud struct {
 	byMachine map[machineKey][]string
 	// fading instances are deleted and still listed.
 	fading []*Instance
-	// ended machines were terminated: their token makes no other one. The oldest are forgotten.
+	// ended holds terminated machines, which cannot be launched again. The oldest are dropped.
 	ended     map[machineKey]bool
 	endOrder  []machineKey
 	leftovers map[machineKey]*Instance
@@ -74,7 +74,7 @@ type Cloud struct {
 
 type machineKey struct{ cluster, machine string }
 
-// limit is how many machines may be there at most, once it is set.
+// limit is an optional maximum number of machines.
 type limit struct {
 	set bool
 	max int
@@ -97,31 +97,31 @@ type Instance struct {
 	// Reclaimed is when a spot machine is taken back; the zero time says not yet.
 	Reclaimed time.Time
 
-	// visible and hidden are when lists begin and end to show it.
+	// Lists show the instance from visible until hidden.
 	visible, hidden time.Time
-	// stop ends its life, if it has one.
+	// stop cancels the instance's Boot call, if any.
 	stop    context.CancelFunc
 	reclaim *time.Timer
 }
 
-// SetFault has every call ask f first, and, as lost- and the op, after it has acted. The ops are list, find, launch,
-// terminate, prune, network, console, resolve, groups, firewall, delete-firewall, disks, attach and delete-disk. Nil removes
-// it. F must not call the cloud.
+// SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the
+// op afterwards. The ops are list, find, launch, terminate, prune, network, console, resolve, groups, firewall, delete-firewall,
+// disks, attach and delete-disk. Nil removes it. F must not call the cloud.
 func (c *Cloud) SetFault(f func(op, machineID string) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fault = f
 }
 
-// Throttle has the next calls refused as too many, with the advice to wait.
+// Throttle rejects the next calls as rate-limited, asking the caller to wait for after.
 func (c *Cloud) Throttle(calls int, after time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.throttled, c.after = calls, after
 }
 
-// SetCapacity bounds how many machines there may be in a zone and of a type; "" stands for all of them. A negative bound
-// is none.
+// SetCapacity bounds how many machines there may be in a zone and of a type; "" stands for all of them. A negative bound means
+// unlimited.
 func (c *Cloud) SetCapacity(zone, machineType string, machines int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,8 +175,8 @@ func (c *Cloud) Launched(machineID string) int {
 	return c.launches[machineID]
 }
 
-// Change changes an instance of a machine, or removes it where change says so. It does nothing if there is none. What is
-// not running any more lives no more.
+// Change calls change on a machine's instance, if it has one, and removes the instance if change returns true. An instance that is
+// no longer Running is halted.
 func (c *Cloud) Change(machineID string, change func(*Instance) (remove bool)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -194,7 +194,7 @@ func (c *Cloud) Change(machineID string, change func(*Instance) (remove bool)) {
 	}
 }
 
-// Close ends the life of all machines and waits for that. Later launches are refused.
+// Close halts all machines and waits for them. Later launches are refused.
 func (c *Cloud) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -205,7 +205,7 @@ func (c *Cloud) Close() {
 	c.machines.Wait()
 }
 
-// halt ends the life of an instance.
+// halt cancels an instance's Boot call and reclaim timer.
 func (i *Instance) halt() {
 	if i.stop != nil {
 		i.stop()

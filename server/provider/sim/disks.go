@@ -16,7 +16,7 @@ type diskKey struct {
 	number        uint32
 }
 
-// keptDisk is a disk that outlives instances. Which one has it, instance says, for as long as that exists.
+// keptDisk is a disk that outlives instances. It is attached to instance for as long as that exists.
 type keptDisk struct {
 	id, zone, instance string
 	gib                uint32

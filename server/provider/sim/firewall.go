@@ -117,7 +117,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 			return err
 		}
 	}
-	// What is allowed comes before what is not any more, so that no rule that just changes its form cuts anyone off.
+	// Add before removing, so that traffic allowed by both the old and the new rules is not interrupted.
 	for _, edit := range []struct {
 		rules []provider.FirewallRule
 		apply func(*group)

@@ -33,7 +33,7 @@ func (c *Cloud) of(key machineKey) []*Instance {
 	return all
 }
 
-// create makes an instance, or returns the one that there is.
+// create returns the machine's instance, creating it if needed.
 func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Instance, error) {
 	key := machineKey{cluster, r.Request.GetMachineId()}
 	if there := c.of(key); len(there) > 0 {
@@ -59,7 +59,7 @@ func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Insta
 	return c.add(key, r, address).Instance, nil
 }
 
-// add makes an instance come what may.
+// add creates an instance without any checks.
 func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr) *Instance {
 	if c.instances == nil {
 		c.instances, c.byMachine, c.launches = map[string]*Instance{}, map[machineKey][]string{}, map[string]int{}
@@ -93,7 +93,7 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 	return i
 }
 
-// live is the life of one machine.
+// live boots a machine, and marks it as stopped if Boot returns.
 func (c *Cloud) live(ctx context.Context, i *Instance, m Machine) {
 	if wait(ctx, c.BootTime) != nil {
 		return
@@ -109,7 +109,7 @@ func (c *Cloud) live(ctx context.Context, i *Instance, m Machine) {
 	i.State = provider.Stopped
 }
 
-// remove deletes an instance. End says that its machine's token is used up.
+// remove deletes an instance. If end is set, the machine cannot be launched again.
 func (c *Cloud) remove(i *Instance, end bool) {
 	if c.instances[i.ProviderID] != i {
 		return
@@ -131,7 +131,7 @@ func (c *Cloud) remove(i *Instance, end bool) {
 	}
 }
 
-// end uses the token of a machine up.
+// end prevents further launches of a machine.
 func (c *Cloud) end(key machineKey) {
 	if c.ended[key] {
 		return
@@ -154,7 +154,7 @@ func (c *Cloud) lag(i *Instance, what string) time.Duration {
 	return time.Duration(c.random("lag", what, i.MachineID, i.ProviderID).Float64() * float64(c.Lag))
 }
 
-// page lists a cluster's instances from after an id on, as lists show them by now.
+// page returns the cluster's currently visible instances with ids greater than after.
 func (c *Cloud) page(cluster, after string, size int) (page []provider.Instance, more bool) {
 	now := time.Now()
 	c.fading = slices.DeleteFunc(c.fading, func(i *Instance) bool { return !now.Before(i.hidden) })
@@ -219,14 +219,14 @@ func (c *Cloud) address(r *provisionrv1.LaunchRequest) (netip.Addr, error) {
 	return netip.Addr{}, provider.Errorf(provider.NoCapacity, "network %s has no free address", id)
 }
 
-// Add makes machines of a cluster without any call, whatever room and quota say.
+// Add creates machines directly, ignoring capacity and quota.
 func (c *Cloud) Add(cluster string, requests ...*provisionrv1.LaunchRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range requests {
 		address, err := c.address(r)
 		if err != nil {
-			address = netip.Addr{} // it is not known yet, then
+			address = netip.Addr{} // listed without an address
 		}
 		c.add(machineKey{cluster, r.GetMachineId()}, provider.LaunchRequest{Request: r}, address)
 	}
@@ -244,7 +244,7 @@ func (c *Cloud) Remove(cluster string, machineIDs ...string) {
 	c.fading = nil
 }
 
-// Duplicate makes a second instance of a machine, as clouds do that know no token. It does nothing if there is none.
+// Duplicate makes a second instance of a machine, as a cloud without idempotency tokens might. It does nothing if there is none.
 func (c *Cloud) Duplicate(cluster, machineID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -254,7 +254,7 @@ func (c *Cloud) Duplicate(cluster, machineID string) {
 	}
 }
 
-// Leave makes what an interrupted launch leaves of a machine: a disk.
+// Leave creates a leftover disk, as an interrupted launch would.
 func (c *Cloud) Leave(cluster, machineID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

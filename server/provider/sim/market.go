@@ -17,7 +17,7 @@ import (
 // place is a zone and a machine type; "" stands for all.
 type place struct{ zone, machineType string }
 
-// machineType is what the cloud sells.
+// machineType is an entry of the catalogue.
 type machineType struct {
 	name, architecture string
 	cpus, memoryMib    uint32
@@ -73,7 +73,7 @@ func (c *Cloud) network(id string) (string, netip.Prefix, error) {
 	return "", netip.Prefix{}, unknown("network", id, names)
 }
 
-// unknown is the error about what does not exist, with what may be meant.
+// unknown returns the Invalid error for a name that does not exist, with suggestions.
 func unknown(what, name string, candidates []string) error {
 	if near := provider.Nearest(name, candidates, 3); len(near) > 0 {
 		return provider.Errorf(provider.Invalid, "there is no %s %q; the nearest are %s", what, name, strings.Join(near, ", "))
@@ -96,7 +96,7 @@ func (c *Cloud) Price(zone, machineType string, spot bool, now time.Time) float6
 	return 0
 }
 
-// check refuses a choice that names what does not exist. A choice without a type or a zone is of any.
+// check rejects a choice with an unknown type, zone or group. Type and zone may be empty.
 func (c *Cloud) check(choice *provisionrv1.Choice) error {
 	known := slices.ContainsFunc(catalogue(), func(t machineType) bool { return t.name == choice.GetType() })
 	if choice.GetType() != "" && !known {
@@ -113,7 +113,7 @@ func (c *Cloud) check(choice *provisionrv1.Choice) error {
 	return nil
 }
 
-// fits refuses a launch that there is no room, no quota or too small a price for.
+// fits rejects a launch that exceeds the quota, the capacity or its maximum price.
 func (c *Cloud) fits(choice *provisionrv1.Choice) error {
 	if c.quota.set && len(c.instances) >= c.quota.max {
 		return provider.Errorf(provider.QuotaExceeded, "the account may have %d machines and has %d", c.quota.max, len(c.instances))
@@ -154,7 +154,7 @@ func (c *Cloud) count(where place) (n int) {
 // maxTypes is how many types are offered where none was named.
 const maxTypes = 3
 
-// offer says what a wish comes to.
+// offer resolves a wish.
 func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	architecture := cmp.Or(w.GetHardware().GetArchitecture(), "amd64")
 	types, err := typesFor(w.GetHardware(), architecture)

@@ -56,8 +56,8 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 	}
 }
 
-// Launch implements provider.Provider: a call that has the machine id as its token. After the first attempt it looks for
-// the machine before: the token is that of the attempt. Each disk that is kept is attached by a call of its own.
+// Launch implements provider.Provider. Like the real providers, it looks for an existing instance on later attempts and attaches
+// each kept disk with a separate call.
 func (p *Provider) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
 	id := r.Request.GetMachineId()
 	switch {

@@ -73,7 +73,7 @@ func Capabilities(s *provisionrv1.SimProvider) provider.Capabilities {
 	}
 }
 
-// Run keeps the cloud until ctx ends, then ends the life of its machines and waits for that. It returns nil.
+// Run blocks until ctx ends, then closes the cloud. It returns nil.
 func (p *Provider) Run(ctx context.Context) error {
 	<-ctx.Done()
 	p.cloud.Close()

@@ -11,14 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// userDataLimit is for what a person's machine fetches instead, which is no larger.
+// userDataLimit bounds the configuration that an adopted machine fetches instead of user-data.
 const userDataLimit = 64 << 10
 
 // Config of a Provider. All fields are required.
 type Config struct {
 	// Name of the Provider object.
 	Name string
-	// Machines yields the records of all machines, as fresh as this member has them.
+	// Machines yields this member's current records of all machines.
 	Machines func() iter.Seq[*provisionrv1.Machine]
 }
 
@@ -27,7 +27,7 @@ type Provider struct{ config Config }
 
 var _ provider.Provider = (*Provider)(nil)
 
-// New returns a provider. It calls nobody.
+// New returns a provider.
 func New(c Config) (*Provider, error) {
 	if c.Name == "" || c.Machines == nil {
 		return nil, provider.Errorf(provider.Invalid, "cannot make a static provider: a required field of its configuration is missing")
@@ -46,7 +46,7 @@ func (p *Provider) List(context.Context) iter.Seq2[provider.Instance, error] {
 	}
 }
 
-// has reports whether the machine is one of this provider's that exists.
+// has reports whether the machine belongs to this provider and exists.
 func (p *Provider) has(m *provisionrv1.Machine) bool {
 	switch m.GetStatus().GetPhase() {
 	case provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE:
@@ -61,13 +61,13 @@ func instance(m *provisionrv1.Machine) provider.Instance {
 	if m.GetStatus().GetSessionSeen() {
 		i.State = provider.Running
 	}
-	// An address that cannot be read is as unknown as none.
+	// A malformed address counts as unknown.
 	i.Address, _ = netip.ParseAddr(m.GetStatus().GetAddress())
 	i.Address6, _ = netip.ParseAddr(m.GetStatus().GetAddress6())
 	return i
 }
 
-// Resolve implements provider.Provider: what a person brings is taken as it is, and proves itself afterwards.
+// Resolve implements provider.Provider. Any machine is accepted, and is proven after it joins.
 func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	return &provisionrv1.Offer{
 		Choices: []*provisionrv1.Choice{{
@@ -99,13 +99,13 @@ func (p *Provider) Launch(_ context.Context, r provider.LaunchRequest) (provider
 	return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s must not be launched: its record is gone or terminating", id)
 }
 
-// Terminate implements provider.Provider. The machine itself is nobody's business: its agent is refused from now on.
+// Terminate implements provider.Provider. It leaves the machine untouched; the servers reject its agent from now on.
 func (p *Provider) Terminate(context.Context, string, string) error { return nil }
 
 // Prune implements provider.Provider: two machines with one identity are quarantined where they connect.
 func (p *Provider) Prune(context.Context, string, string) error { return nil }
 
-// EnsureNetwork implements provider.Provider: the network is what a person says it is.
+// EnsureNetwork implements provider.Provider. It returns the specification unchanged.
 func (p *Provider) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	if _, err := netip.ParsePrefix(n.GetSpec().GetCidr()); err != nil {
 		return nil, provider.Errorf(provider.Invalid, "network %s needs its range: it cannot be discovered from adopted machines: %w", n.GetMetadata().GetName(), err)

@@ -49,7 +49,7 @@ func allocation(address string) string {
 	return "eipalloc-0123456789abcde" + string("0123456789abcdef"[slices.Index(Elastic(), address)]) + "0"
 }
 
-// holding is the association that an address has now.
+// holding returns the current association of an address.
 func (c *call) holding(address string) (association, bool) {
 	a, ok := c.server.associations[address]
 	return a, ok && alive(c.server.state(a.instance, c.now))

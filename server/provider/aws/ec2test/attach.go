@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// volumeToken is what a client token of CreateVolume stands for.
+// volumeToken records the request and result of a CreateVolume client token.
 type volumeToken struct {
 	params string
 	volume *volume
@@ -21,7 +21,7 @@ type createVolumeIn struct {
 	TagSpecifications                                     []tagSpec
 }
 
-// createVolume makes a volume that is attached to nothing. Its token is known in its zone.
+// createVolume creates an unattached volume. Client tokens are scoped to the zone.
 func createVolume(c *call, in *createVolumeIn) (any, *apiError) {
 	key, params := in.AvailabilityZone+" "+in.ClientToken, c.tokenParams()
 	if earlier := c.server.madeBy[key]; in.ClientToken != "" && earlier != nil {

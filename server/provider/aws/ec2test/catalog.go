@@ -12,8 +12,7 @@ const (
 	ownerUbuntu = "099720109477"
 )
 
-// makeCatalog makes the instance types, images and parameters that every server has. Types cost what their sizes suggest:
-// EC2 tells no prices, so there are none.
+// makeCatalog makes the instance types, images and parameters that every server has. Like EC2, it has no prices.
 func (s *Server) makeCatalog() {
 	intel, arm := []string{"x86_64"}, []string{"arm64"}
 	add := func(name string, vcpus, mib int, arch []string, set func(*instanceType)) {
@@ -63,7 +62,7 @@ func (s *Server) makeCatalog() {
 	ubuntu := image(ownerUbuntu, "", "ubuntu/images/hvm-ssd/ubuntu-jammy-22.04-amd64-server-20240614", "x86_64", "2024-06-14", 8)
 	image(ownerUbuntu, "", "ubuntu/images/hvm-ssd-gp3/ubuntu-noble-24.04-amd64-server-20240701", "x86_64", "2024-07-01", 8)
 	amazon := image(ownerAmazon, "amazon", "al2023-ami-2023.5.20240708.0-kernel-6.1-x86_64", "x86_64", "2024-07-08", 8)
-	// Anybody can give an image any name: only the owner tells it from the real one.
+	// An impostor: anybody can publish an image under any name.
 	image("666666666666", "", "debian-12-amd64-20991231-9999", "x86_64", "2024-07-30", 8)
 
 	s.parameters["/aws/service/debian/release/12/latest/amd64"] = debian

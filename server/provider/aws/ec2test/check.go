@@ -18,8 +18,8 @@ import (
 // handler runs an action whose parameters have passed the model.
 type handler func(*call) (any, *apiError)
 
-// typed makes a handler of a function that takes the parameters as a struct: its fields have the names of the model's
-// members, and a parameter without a field is one that this server does not know, which is a violation.
+// typed adapts a function that takes the parameters as a struct whose fields are named after the model's members. A parameter
+// without a field is not implemented, and is recorded as a violation.
 func typed[T any](f func(*call, *T) (any, *apiError)) handler {
 	return func(c *call) (any, *apiError) {
 		data, err := json.Marshal(c.params)
@@ -37,7 +37,7 @@ func typed[T any](f func(*call, *T) (any, *apiError)) handler {
 	}
 }
 
-// check holds a request against the model and finds its handler.
+// check validates a request against the model and returns its handler.
 func (c *call) check(body []byte) (handler, *apiError) {
 	s := c.server
 	if c.service == "ssm" {
@@ -85,7 +85,7 @@ func (c *call) checkJSON(body []byte) (handler, *apiError) {
 func (c *call) complain(problems []model.Problem) *apiError {
 	var first *apiError
 	for _, p := range problems {
-		// New types of instances come out all the time: that the model does not have one is for the action to say.
+		// New instance types appear often, so the action validates them and the model does not.
 		if p.Shape == "InstanceType" {
 			continue
 		}
@@ -103,7 +103,7 @@ func (c *call) wrong(code, text string) *apiError {
 	return refuse(code, "%s", text)
 }
 
-// success encodes a result and holds it against the model.
+// success encodes a result and validates it against the model.
 func (c *call) success(result any) answer {
 	s := c.server
 	var body []byte
@@ -156,7 +156,7 @@ func encodeEC2(c *call, result any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The result's own element is left out: its parts stand in the envelope.
+	// Drop the result's root element; its children go directly into the envelope.
 	start, end := bytes.IndexByte(inner, '>'), bytes.LastIndex(inner, []byte("</"))
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s<%sResponse xmlns=\"http://ec2.amazonaws.com/doc/2016-11-15/\">\n    <requestId>%s</requestId>\n", xml.Header, c.action, c.id)
@@ -208,7 +208,7 @@ func (c *call) failed(code, message string, status int) answer {
 	return a
 }
 
-// dialect turns the codes that EC2 alone has into those of the services beside it.
+// dialect translates EC2's error codes to those of SSM and STS.
 func (c *call) dialect(code string, status int) (string, int) {
 	switch {
 	case c.service == "ssm" && code == "RequestLimitExceeded":
@@ -233,5 +233,5 @@ func escape(text string) string {
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// stamp is a time as answers have it.
+// stamp formats a time for a response.
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

@@ -4,13 +4,13 @@ import "time"
 
 // Config of a [Server]. The zero value is a server without lag, limits or faults, whose instances start and end at once.
 type Config struct {
-	// Seed of all that is random: identifiers, staleness, zones of instances.
+	// Seed of all randomness: identifiers, staleness and zones.
 	Seed uint64
 	// Region. Default: eu-central-1.
 	Region string
 	// Account number. Default: 123456789012.
 	Account string
-	// AccessKeyID and SecretAccessKey that requests must be signed with. Default: of the server's own.
+	// AccessKeyID and SecretAccessKey that requests must be signed with. Default: a fixed test key.
 	AccessKeyID, SecretAccessKey string
 	// Lag bounds how old the state may be that a call sees. Zero: every call sees all earlier ones.
 	Lag time.Duration
@@ -30,8 +30,8 @@ type Config struct {
 	SpotVCPUs int
 	// ShortPages makes pages hold fewer items than asked for, or none, with a token for more.
 	ShortPages bool
-	// ReplayTerminated has a client token whose instance is terminated return that instance, as EC2 did until 2025, instead
-	// of the error IdempotentInstanceTerminated.
+	// ReplayTerminated makes a client token whose instance is terminated return that instance, as EC2 did until 2025, instead of the
+	// error IdempotentInstanceTerminated.
 	ReplayTerminated bool
 	// Throttling limits calls by the published token buckets of the account.
 	Throttling bool

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/memnet"
 )
 
-// New makes a server. The error is that the vendor's model cannot be read.
+// New returns a server. It fails if the vendor's model cannot be read.
 func New(config Config) (*Server, error) { return newServer(config) }
 
 // Start makes a server that fails the test at its end if there was any violation.
@@ -69,7 +69,7 @@ func (s *Server) Throttle(action string, n int) {
 	s.throttled[action] = n
 }
 
-// Deny refuses an action with UnauthorizedOperation from now on, or no more.
+// Deny sets whether an action fails with UnauthorizedOperation.
 func (s *Server) Deny(action string, denied bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +124,7 @@ func (s *Server) Errors() map[string]int {
 	return maps.Clone(s.errors)
 }
 
-// Instances returns all instances that ever were, by launch.
+// Instances returns all instances, including terminated ones, in launch order.
 func (s *Server) Instances() []Instance { return s.truthInstances() }
 
 // Groups returns the security groups that exist, by id.
@@ -136,7 +136,7 @@ func (s *Server) Volumes() []Volume { return s.truthVolumes() }
 // Interfaces returns the network interfaces that exist, by id.
 func (s *Server) Interfaces() []Interface { return s.truthInterfaces() }
 
-// InterruptSpot has EC2 take a spot instance back at a time. Its request is marked two minutes earlier, or now.
+// InterruptSpot schedules the interruption of a spot instance. Its request is marked two minutes earlier, or now.
 func (s *Server) InterruptSpot(instanceID string, at time.Time) error {
 	return s.interruptSpot(instanceID, at)
 }
@@ -147,7 +147,7 @@ func (s *Server) ScheduleMaintenance(instanceID, code string, at time.Time) erro
 	return s.scheduleMaintenance(instanceID, code, at)
 }
 
-// Fail has the cloud terminate an instance now, as when its host breaks.
+// Fail terminates an instance now, as a host failure would.
 func (s *Server) Fail(instanceID string) error { return s.fail(instanceID) }
 
 // SetConsole sets what an instance has written to its console.

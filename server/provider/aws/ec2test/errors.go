@@ -17,8 +17,7 @@ func refuse(code, format string, args ...any) *apiError {
 	return &apiError{code: code, message: fmt.Sprintf(format, args...)}
 }
 
-// statusOf is the HTTP status that goes with a code: 400 for all client errors but these, and what the reference lists
-// under server error codes is of the class 5xx.
+// statusOf returns the documented HTTP status of an error code.
 func statusOf(code string) int {
 	switch code {
 	case "AuthFailure":

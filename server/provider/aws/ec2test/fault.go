@@ -26,7 +26,7 @@ type Fault struct {
 	Truncate bool
 	// Delay before the call acts, and Linger between its act and its answer.
 	Delay, Linger time.Duration
-	// Stale makes the call see the state of so long ago.
+	// Stale makes the call see a state that is this much older.
 	Stale time.Duration
 	// Empty makes a Describe call see nothing at all, as a replica would that has lost its data.
 	Empty bool

@@ -44,7 +44,7 @@ func (c *call) match(filters []filter, tags map[string]string, attr attribute) b
 	return true
 }
 
-// checkFilters refuses filters that an action does not have, as judged by a resource of zero values.
+// checkFilters rejects filters that an action does not support. attr belongs to a zero resource and only serves to check names.
 func (c *call) checkFilters(filters []filter, attr attribute) *apiError {
 	n := 0
 	for _, f := range filters {
@@ -92,7 +92,7 @@ func glob(pattern, text string) bool {
 	return text == ""
 }
 
-// page is how a Describe action is asked for one.
+// page holds the paging parameters of a Describe action.
 type page struct {
 	Size  *int
 	Token *string
@@ -134,9 +134,8 @@ func (c *call) filterKey() string {
 	return digest(data)
 }
 
-// cutPage returns the part of items, which are in the order of their ids, that a page holds, and the token of the next.
-// Where pages are short (Config.ShortPages), they have fewer items than asked for, or none: only the token says that a
-// list has ended.
+// cutPage returns one page of items, ordered by id, and the token of the next. With Config.ShortPages a page may be short or empty,
+// so only the token marks the end.
 func cutPage[T any](c *call, p page, bounds [2]int, items []T, id func(T) string) ([]T, string, *apiError) {
 	after := ""
 	if p.Token != nil {
@@ -175,7 +174,7 @@ func cutPage[T any](c *call, p page, bounds [2]int, items []T, id func(T) string
 	return rest[:n], c.seal(cursor{c.action, c.filterKey(), last}), nil
 }
 
-// exclusive refuses ids together with pages.
+// exclusive rejects a request with both ids and a page size.
 func (c *call) exclusive(ids []string, p page, what string) *apiError {
 	if len(ids) > 0 && p.Size != nil {
 		return c.wrong("InvalidParameterCombination", "The parameter "+what+" cannot be used with the parameter maxResults")

@@ -118,7 +118,7 @@ type xmlReservation struct {
 
 func (c *call) reservation(id string, instances []*instance) xmlReservation {
 	r := xmlReservation{ID: id, Owner: c.server.config.Account}
-	// What RunInstances answers is as of now: an instance is in its answer before any list has it.
+	// The response of RunInstances is never stale.
 	at := *c
 	at.seen = c.now
 	for _, i := range instances {

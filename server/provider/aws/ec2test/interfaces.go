@@ -49,7 +49,7 @@ type nicIn struct {
 	SubnetId                 string
 }
 
-// nicPlan is how the instance's interface shall be.
+// nicPlan is the validated specification of an instance's interface.
 type nicPlan struct {
 	address     netip.Addr
 	public      *bool
@@ -58,8 +58,8 @@ type nicPlan struct {
 	description string
 }
 
-// checkNetwork finds subnet and groups. What goes into an interface's specification must not stand beside it
-// (RunInstances: NetworkInterfaces, SecurityGroupIds, SubnetId).
+// checkNetwork finds subnet and groups. They may be given on the instance or on its interface, but not both (RunInstances:
+// NetworkInterfaces, SecurityGroupIds, SubnetId).
 func (p *plan) checkNetwork(c *call) *apiError {
 	in := p.in
 	p.nic = nicPlan{deleteWith: true, ipv6: in.Ipv6AddressCount}

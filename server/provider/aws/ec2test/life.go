@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// instance is a virtual machine. Its life is a handful of times: what it is doing follows from the clock.
+// instance is a virtual machine. Its state is computed from its timestamps.
 type instance struct {
 	id, reservation, token     string
 	index                      int
@@ -63,7 +63,7 @@ func (s *Server) state(i *instance, t time.Time) string {
 
 func alive(state string) bool { return state == "pending" || state == "running" }
 
-// end has an instance shut down from a time on, unless it does so earlier.
+// end schedules an instance's shutdown, unless an earlier one is scheduled.
 func (s *Server) end(i *instance, at time.Time, code, reason string) {
 	if !i.stopping.IsZero() && !at.Before(i.stopping) {
 		return
@@ -99,7 +99,7 @@ func wellFormed(id, prefix string) bool {
 	return ok && (len(rest) == 8 || len(rest) == 17) && strings.Trim(rest, "0123456789abcdef") == ""
 }
 
-// find is instance for the server's controls.
+// find returns a live instance, without lag.
 func (s *Server) find(id string) (*instance, error) {
 	if i := s.byID[id]; i != nil && alive(s.state(i, time.Now())) {
 		return i, nil

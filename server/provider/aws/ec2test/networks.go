@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// vpc is a virtual private cloud. VPCs and subnets are there from the start and for good.
+// vpc is a virtual private cloud. VPCs and subnets are created with the server.
 type vpc struct {
 	id       string
 	cidr     netip.Prefix

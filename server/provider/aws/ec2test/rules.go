@@ -190,7 +190,7 @@ func (r *rule) ports(p permission) *apiError {
 	return nil
 }
 
-// cidr returns a block in its canonical form; "" if it is none. Bits of the host are refused.
+// cidr returns a block in canonical form, or "" if it is malformed or has host bits set.
 func cidr(p *string, six bool) string {
 	if p == nil {
 		return ""

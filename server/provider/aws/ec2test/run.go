@@ -63,7 +63,7 @@ type plan struct {
 	spot     *spotPlan
 }
 
-// launch is what a client token stands for.
+// launch records the request and result of a RunInstances client token.
 type launch struct {
 	params      string
 	reservation string
@@ -74,7 +74,7 @@ func runInstances(c *call, in *runIn) (any, *apiError) {
 	if len(in.ClientToken) > 64 || strings.ContainsFunc(in.ClientToken, func(r rune) bool { return r > 126 || r < 32 }) {
 		return nil, refuse("InvalidClientToken", "The client token must be at most 64 ASCII characters")
 	}
-	// A token is known before anything else is looked at: what the first request named may be gone by now.
+	// Check the token first, because resources named by the original request may be gone by now.
 	key, params := c.tokenKey(in), c.tokenParams()
 	if in.ClientToken != "" {
 		if earlier := c.server.tokens[key]; earlier != nil && !c.forgotten(earlier) {
@@ -128,7 +128,7 @@ func (c *call) tokenParams() string {
 	return digest(data)
 }
 
-// forgotten says whether a token's instances are terminated for so long that it is not known any more.
+// forgotten reports whether a token has expired: all its instances were terminated more than TokenLife ago.
 func (c *call) forgotten(l *launch) bool {
 	return !slices.ContainsFunc(l.instances, func(i *instance) bool {
 		return i.terminated.IsZero() || c.now.Before(i.terminated.Add(c.server.config.TokenLife))
@@ -146,7 +146,7 @@ func (c *call) replay(l *launch, params string) (any, *apiError) {
 	return c.reservation(l.reservation, l.instances), nil
 }
 
-// plan checks all that does not depend on room.
+// plan validates everything except capacity and quotas.
 func (c *call) plan(in *runIn) (*plan, *apiError) {
 	p := &plan{in: in}
 	steps := []func(*call) *apiError{
@@ -345,7 +345,7 @@ func (c *call) room(p *plan) (int, *apiError) {
 			return 0, refuse("InsufficientInstanceCapacity", "We currently do not have sufficient %s capacity in the Availability Zone you requested (%s).", p.typ.name, p.subnet.zone)
 		}
 	}
-	// What was found is taken: the room that a test leaves is for further instances.
+	// Consume the capacity: SetCapacity counts additional instances.
 	for _, key := range capacityKeys(p) {
 		if left, ok := s.capacity[key]; ok {
 			s.capacity[key] = left - n

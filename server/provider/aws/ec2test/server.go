@@ -83,13 +83,13 @@ func newServer(config Config) (*Server, error) {
 	return s, nil
 }
 
-// call is one request on its way.
+// call is a request being served.
 type call struct {
 	server          *Server
 	service, action string
 	params          map[string]any
 	form            url.Values
-	// now is when the call acts; seen is when the state was that it sees.
+	// now is the time of the call, and seen the time of the possibly stale state that it reads.
 	now, seen time.Time
 	caller    *credentials
 	id        string
@@ -244,7 +244,7 @@ func (c *call) act(body []byte, fault Fault) (any, *apiError) {
 	return handler(c)
 }
 
-// violate records what no correct client or server does.
+// violate records a violation of the API.
 func (s *Server) violate(c *call, code, text string) {
 	if s.expected[code] || len(s.violations) >= maxViolations {
 		return

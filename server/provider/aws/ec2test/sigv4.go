@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// What "Signature Version 4 for API requests" allows the clock to be off, and the form of its dates.
+// The allowed clock skew, date format and algorithm of "Signature Version 4 for API requests".
 const (
 	maxSkew   = 15 * time.Minute
 	amzDate   = "20060102T150405Z"

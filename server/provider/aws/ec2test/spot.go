@@ -31,7 +31,7 @@ type spotRequest struct {
 	plan     spotPlan
 	instance *instance
 	created  time.Time
-	// marked is from when on the instance is marked for termination.
+	// marked is when the instance is marked for termination.
 	marked time.Time
 	tags   tagLog
 }

@@ -86,7 +86,7 @@ func (c *call) eventsOf(i *instance) []*event {
 	return events
 }
 
-// summary of status checks: initializing for as long again as the instance took to run.
+// summary returns the status checks, which are initializing for BootTime after the instance starts running.
 func (c *call) summary(i *instance, state string) xmlSummary {
 	switch {
 	case state != "running":

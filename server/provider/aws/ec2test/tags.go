@@ -14,7 +14,7 @@ const (
 	maxTagValue = 256
 )
 
-// tagLog is all that was ever done to the tags of a resource, so that each call sees them as of its time.
+// tagLog is the history of a resource's tags, for stale reads.
 type tagLog struct{ changes []tagChange }
 
 type tagChange struct {
@@ -55,7 +55,7 @@ type tagSpec struct {
 	Tags         []tag
 }
 
-// checkTags holds tags against the restrictions and returns them as a map.
+// checkTags validates tags and returns them as a map.
 func checkTags(tags []tag) (map[string]string, *apiError) {
 	out := make(map[string]string, len(tags))
 	for _, t := range tags {

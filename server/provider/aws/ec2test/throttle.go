@@ -56,7 +56,7 @@ func (s *Server) take(name string, b bucket, n float64, now time.Time) bool {
 	}
 	l.tokens = min(b.size, l.tokens+now.Sub(l.at).Seconds()*b.rate)
 	l.at = now
-	// Float sums of many small refills stay a hair below whole tokens.
+	// Allow for rounding errors in the sum of many small refills.
 	const hair = 1e-6
 	enough := l.tokens+hair >= n
 	if enough {

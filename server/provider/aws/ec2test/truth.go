@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Instance is the truth about an instance, free of lag.
+// Instance is the current state of an instance, without lag.
 type Instance struct {
 	ID, Type, Zone, Subnet, VPC, Image string
-	// State as pending, running, shutting-down or terminated; it says terminated for ever.
+	// State is pending, running, shutting-down or terminated. Terminated instances never expire here.
 	State string
 	// Reason as Client.UserInitiatedShutdown; empty while it lives.
 	Reason string
@@ -35,7 +35,7 @@ type Instance struct {
 // Alive says whether the instance is neither shutting down nor terminated.
 func (i Instance) Alive() bool { return i.State == "pending" || i.State == "running" }
 
-// Group is the truth about a security group that exists.
+// Group is the current state of a security group.
 type Group struct {
 	ID, Name, Description, VPC string
 	Tags                       map[string]string
@@ -43,7 +43,7 @@ type Group struct {
 	Rules []string
 }
 
-// Volume is the truth about a volume that exists.
+// Volume is the current state of a volume.
 type Volume struct {
 	ID, Type, State, Instance, Device, Zone string
 	Size, IOPS                              int
@@ -53,7 +53,7 @@ type Volume struct {
 	Tags map[string]string
 }
 
-// Interface is the truth about a network interface that exists.
+// Interface is the current state of a network interface.
 type Interface struct {
 	ID, State, Instance, Subnet string
 	Address                     netip.Addr
@@ -64,7 +64,7 @@ type Interface struct {
 
 // Image to add with [Server.AddImage].
 type Image struct {
-	// ID as ami-0123456789abcdef0. Default: made.
+	// ID, such as ami-0123456789abcdef0. Default: generated.
 	ID string
 	// Name, by which images are found. Required.
 	Name string
@@ -80,6 +80,6 @@ type Image struct {
 	State string
 	// Deprecated images are hidden from those who do not own or name them.
 	Deprecated bool
-	// Windows images are not for Linux.
+	// Windows sets the image's platform to Windows.
 	Windows bool
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// volume is made with an instance, or by itself. What it is doing follows from the clock, as with instances.
+// volume is an EBS volume. Its state is computed from its timestamps.
 type volume struct {
 	id   string
 	plan diskPlan
@@ -18,7 +18,7 @@ type volume struct {
 	tags                    tagLog
 }
 
-// link is a volume's attachment. It ends with the instance, and so does the volume where deleteWith says so.
+// link is a volume's attachment. It ends with the instance, which also deletes the volume if deleteWith is set.
 type link struct {
 	instance     *instance
 	device       string
@@ -103,7 +103,7 @@ type ebsIn struct {
 	SnapshotId, VolumeType, KmsKeyId string
 }
 
-// diskPlan is how a volume shall be.
+// diskPlan is the validated specification of a volume.
 type diskPlan struct {
 	device, kind, snapshot string
 	key                    string

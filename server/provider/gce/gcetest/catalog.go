@@ -9,7 +9,7 @@ import (
 
 const linkBase = "https://www.googleapis.com/compute/v1/"
 
-// catalog is what the project finds: it never changes.
+// catalog holds the project's fixed resources.
 type catalog struct {
 	project      string
 	regions      []*compute.Region
@@ -22,9 +22,9 @@ type catalog struct {
 	policies     []*compute.ResourcePolicy
 }
 
-// Catalog of every server: names for tests.
+// Names in every server's catalog.
 const (
-	// Region has three zones: RegionA, -b and -c.
+	// Region has three zones: -a, -b and -c.
 	Region = "europe-west3"
 	// OtherRegion has two.
 	OtherRegion = "us-central1"

@@ -12,16 +12,15 @@ import (
 	"github.com/provisionr/provisionr/internal/memnet"
 )
 
-// Config of a server. The zero value is a project with capacity and quota for all, whose operations take 20 ms.
+// Config of a server. The zero value is a project with unlimited capacity and quota, whose operations take 20 ms.
 type Config struct {
 	// Model of the API. Default: loaded, which takes about 0.1 s. It may be shared.
 	Model *Model
 	// Project id. Default: test-project.
 	Project string
-	// Pipe has the server reached over connections in memory instead of loopback, as in testing/synctest bubbles.
+	// Pipe uses in-memory connections instead of loopback, as testing/synctest requires.
 	Pipe bool
-	// Auth says whether a bearer token, "" if there is none, is good: 0, or the status to refuse it with, 401 or 403.
-	// Default: all are.
+	// Auth returns 0 to accept a bearer token ("" if there is none), or the status 401 or 403. Default: accept all.
 	Auth func(token string) int
 	// Pending and Running are how long operations are in these states. Default: 5 ms and 15 ms.
 	Pending, Running time.Duration
@@ -62,7 +61,7 @@ type Server struct {
 	violations []string
 }
 
-// New makes a server that nobody serves yet.
+// New returns a server that is not listening yet.
 func New(c Config) (*Server, error) {
 	c.Project = cmp.Or(c.Project, "test-project")
 	c.Pending = cmp.Or(c.Pending, 5*time.Millisecond)

@@ -13,7 +13,7 @@ import (
 
 // Call is a request that the server got.
 type Call struct {
-	// Method of the discovery document, as compute.instances.insert; empty for a path that is none.
+	// Method of the discovery document, as compute.instances.insert; empty for an unknown path.
 	Method    string
 	Verb, URL string
 	Body      []byte
@@ -49,7 +49,7 @@ type Fault struct {
 	DropBefore, Drop bool
 	// Truncate cuts the connection within the answer.
 	Truncate bool
-	// Stale has a list show a state that is older by this.
+	// Stale makes a list show a state that is this much older.
 	Stale time.Duration
 }
 
@@ -63,13 +63,13 @@ type controls struct {
 	unreachable []string
 }
 
-// SetFault has every call ask f what goes wrong with it. Nil removes it. F must not call the server.
+// SetFault installs a hook that chooses each call's fault. Nil removes it. f must not call the server.
 func (s *Server) SetFault(f func(Call) Fault) { s.locked(func() { s.fault = f }) }
 
-// SetWatch has f called with every call before it acts, without a lock held.
+// SetWatch installs a hook that runs before each call, without the lock held.
 func (s *Server) SetWatch(f func(Call)) { s.locked(func() { s.watch = f }) }
 
-// Throttle refuses the next calls as too many.
+// Throttle rejects the next calls as rate-limited.
 func (s *Server) Throttle(calls int, after time.Duration) {
 	s.locked(func() { s.throttle, s.after = calls, after })
 }
@@ -99,7 +99,7 @@ func (s *Server) Usage(region, metric string) (used float64) {
 	return used
 }
 
-// SetUnreachable has aggregated lists leave out these zones, and say so.
+// SetUnreachable makes aggregated lists omit these zones and report them as unreachable.
 func (s *Server) SetUnreachable(zones ...string) { s.locked(func() { s.unreachable = zones }) }
 
 func (s *Server) locked(f func()) {
@@ -134,7 +134,7 @@ func (s *Server) take(zone, machineType string, spot bool) {
 	}
 }
 
-// record notes a call and says what goes wrong with it.
+// record logs a call and returns its fault.
 func (s *Server) record(c Call) (n int, f Fault, watch func(Call)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +175,7 @@ func (s *Server) Violations() (violations []string) {
 	return violations
 }
 
-// Instances returns those that exist, by zone and name.
+// Instances returns the existing instances, sorted by zone and name.
 func (s *Server) Instances() (all []compute.Instance) {
 	s.locked(func() {
 		for _, i := range s.byName {
@@ -186,7 +186,7 @@ func (s *Server) Instances() (all []compute.Instance) {
 	return all
 }
 
-// Requested returns the bodies with which instances of that name were asked for, in order, if they came to be.
+// Requested returns the insert requests that created instances of that name, in order.
 func (s *Server) Requested(name string) (all []compute.Instance) {
 	s.locked(func() {
 		for _, i := range s.instances {
@@ -198,7 +198,7 @@ func (s *Server) Requested(name string) (all []compute.Instance) {
 	return all
 }
 
-// Disks returns those that exist.
+// Disks returns the existing disks.
 func (s *Server) Disks() (all []compute.Disk) {
 	s.locked(func() {
 		for _, d := range s.diskNamed {
@@ -209,7 +209,7 @@ func (s *Server) Disks() (all []compute.Disk) {
 	return all
 }
 
-// Firewalls returns those that exist.
+// Firewalls returns the existing firewall rules.
 func (s *Server) Firewalls() (all []compute.Firewall) {
 	s.locked(func() {
 		for _, f := range s.firewalls {
@@ -237,7 +237,7 @@ func (s *Server) AddInstance(zone string, i compute.Instance) (err error) {
 	return err
 }
 
-// AddDisk makes a disk that no instance uses, since an hour ago.
+// AddDisk creates an unattached disk that is an hour old.
 func (s *Server) AddDisk(zone, name string, labels map[string]string) {
 	s.locked(func() {
 		p := &plan{wanted: &compute.Instance{Name: name}, zone: zone, sizes: []int64{10}}
@@ -247,7 +247,7 @@ func (s *Server) AddDisk(zone, name string, labels map[string]string) {
 	})
 }
 
-// Remove removes the instances and disks for which f holds, at once and for lists too.
+// Remove deletes the instances and disks with these labels, without lag.
 func (s *Server) Remove(labels map[string]string) {
 	has := func(of map[string]string) bool {
 		for key, value := range labels {

@@ -18,7 +18,7 @@ type disk struct {
 	body             map[string]any
 }
 
-// entry is made once for each state: lists of many disks are asked for often.
+// entry caches the disk's JSON, because large lists are frequent.
 func (d *disk) entry() entry {
 	if d.body == nil {
 		generic, _ := decoded(d.Disk)

@@ -213,7 +213,7 @@ func (f *filter) compare(v any) (bool, error) {
 	var value string
 	switch v := v.(type) {
 	case nil:
-		// What is not there equals nothing.
+		// A missing field equals no value.
 		return f.op == "!=" || f.op == "ne", nil
 	case string:
 		value = v

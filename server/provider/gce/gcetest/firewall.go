@@ -73,7 +73,7 @@ func (s *Server) insertFirewall(c *call) (any, *apiError) {
 	if exists() {
 		return nil, errorf(409, "alreadyExists", "The resource '%s' already exists", link[len(linkBase):])
 	}
-	// A priority of 0 is one; only what is not there is the default.
+	// A priority of 0 is valid; only a missing one gets the default.
 	var given struct{ Priority *int64 }
 	_ = json.Unmarshal(c.raw, &given)
 	if given.Priority == nil {

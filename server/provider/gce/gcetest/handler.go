@@ -19,7 +19,7 @@ const maxBody = 4 << 20
 
 var uuid = regexp.MustCompile(`^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$`)
 
-// call is one request at work.
+// call is a request being served.
 type call struct {
 	method *method
 	path   map[string]string
@@ -140,7 +140,7 @@ func (s *Server) serve(r *http.Request, m *method, path map[string]string, body 
 	return 200, generic
 }
 
-// decoded turns a value into what its JSON is, with numbers as they are written.
+// decoded converts a value to its generic JSON form, with numbers as json.Number.
 func decoded(v any) (any, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -196,7 +196,7 @@ func (s *Server) checkRequest(c *call, r *http.Request) []string {
 	return append(wrong, s.model.checkBody(c.method.ID, inRequest, c.method.Request, generic)...)
 }
 
-// act dispatches to what does it. Waiting is the one method that does not hold the lock all along.
+// act dispatches a call to its handler. All except wait hold the lock throughout.
 func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 	switch project := c.path["project"]; {
 	case project == s.project:
@@ -239,7 +239,7 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	// What is answered must not change any more once the lock is released.
+	// Copy the response, so that it cannot change after the lock is released.
 	generic, failed := decoded(answer)
 	if failed != nil {
 		return nil, errorf(500, "backendError", "%v", failed)

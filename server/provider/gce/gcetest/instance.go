@@ -13,7 +13,7 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// instance is one that exists or, for lists that lag, existed.
+// instance is a virtual machine. Deleted ones are retained for stale lists.
 type instance struct {
 	*compute.Instance
 	zone             string
@@ -159,7 +159,7 @@ type plan struct {
 	sizes       []int64
 }
 
-// create makes the instance as it is while it is provisioned.
+// create adds an instance in the PROVISIONING state.
 func (s *Server) create(now time.Time, p *plan, id uint64, link string) *instance {
 	made := *p.wanted
 	made.Kind, made.Id, made.SelfLink, made.Zone = "compute#instance", id, link, s.link("zones/"+p.zone)

@@ -54,7 +54,7 @@ func (s *Server) page(c *call, all []entry) (page []entry, next string, failed *
 	}
 	sum := fnv.New32a()
 	fmt.Fprint(sum, c.method.ID, c.url, c.query.Get("filter"), c.query.Get("orderBy"))
-	// The token names the last resource shown, so that what comes and goes in between neither repeats nor hides others.
+	// The token names the last resource shown, so that changes between pages neither repeat nor hide other resources.
 	begin := 0
 	if token := c.query.Get("pageToken"); token != "" {
 		plain, err := base64.URLEncoding.DecodeString(token)

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// operation is one change at work (https://cloud.google.com/compute/docs/api/how-tos/api-requests-responses): begin is
-// called when it gets RUNNING, finish when it gets DONE; either may end it with an error.
+// operation is an asynchronous change (https://cloud.google.com/compute/docs/api/how-tos/api-requests-responses): begin is called
+// when it becomes RUNNING, finish when it becomes DONE; either may end it with an error.
 type operation struct {
 	*compute.Operation
 	scope         string // zones/ZONE, or global
@@ -23,7 +23,7 @@ type operation struct {
 	body          string
 }
 
-// opError is an error inside of an operation, which was accepted before.
+// opError is the failure of an accepted operation.
 type opError struct {
 	code    string
 	status  int64
@@ -51,12 +51,12 @@ func (s *Server) start(now time.Time, kind, scope, target string, targetID uint6
 	return o
 }
 
-// in says that an operation is of another project.
+// in moves an operation to another project.
 func (o *operation) in(project string) {
 	o.SelfLink, o.project = strings.Replace(o.SelfLink, "projects/"+o.project+"/", "projects/"+project+"/", 1), project
 }
 
-// advance lets happen what has happened by now, in order.
+// advance runs all operation steps that are due, in order.
 func (s *Server) advance(now time.Time) {
 	for {
 		var first *operation
@@ -106,7 +106,7 @@ func (s *Server) operation(c *call) (any, *apiError) {
 	return o.Operation, nil
 }
 
-// wait is operations.wait: it waits for the end of the operation, two minutes at most, and tells its state then.
+// wait implements operations.wait, which returns when the operation is done or after two minutes.
 func (s *Server) wait(ctx context.Context, c *call) (any, *apiError) {
 	limit := c.now.Add(2 * time.Minute)
 	for {

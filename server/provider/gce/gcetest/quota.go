@@ -19,7 +19,7 @@ func (s *Server) limit(region, metric string) float64 {
 		return limit
 	}
 	if metric == "PREEMPTIBLE_CPUS" {
-		return 0 // none was granted: spot counts as the rest does
+		return 0 // without this quota, spot instances use the regular one
 	}
 	return unlimited
 }
@@ -84,7 +84,7 @@ func (s *Server) exceeded(p *plan) string {
 	s.need(sum, p.region, p.machineType, p.spot, len(p.wanted.NetworkInterfaces[0].AccessConfigs))
 	for n, d := range p.wanted.Disks {
 		if d.InitializeParams == nil {
-			continue // it counts already
+			continue // an existing disk is already counted
 		}
 		sum[diskMetric(d.InitializeParams.DiskType)] += float64(p.sizes[n])
 	}

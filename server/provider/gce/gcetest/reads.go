@@ -106,7 +106,7 @@ func (s *Server) getHost(*call) (any, *apiError) {
 	return &compute.Project{Kind: "compute#project", Id: 7, Name: HostProject, SelfLink: linkBase + "projects/" + HostProject, XpnProjectStatus: "HOST"}, nil
 }
 
-// listAddresses answers with those that are reserved and who uses them.
+// listAddresses lists the reserved addresses and their users.
 func (s *Server) listAddresses(c *call) (any, *apiError) {
 	var all []*compute.Address
 	for n, address := range reservedAddresses() {

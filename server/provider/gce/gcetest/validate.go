@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// direction of a body: what may be in it differs.
+// direction distinguishes request bodies from response bodies, which have different rules.
 type direction int
 
 const (

@@ -21,11 +21,11 @@ var allowed = map[string]int{
 	"sys_admin": unix.CAP_SYS_ADMIN, "sys_nice": unix.CAP_SYS_NICE, "sys_resource": unix.CAP_SYS_RESOURCE,
 	"sys_tty_config": unix.CAP_SYS_TTY_CONFIG, "lease": unix.CAP_LEASE, "audit_write": unix.CAP_AUDIT_WRITE,
 	"setfcap": unix.CAP_SETFCAP,
-	// reboot(2) in a PID namespace ends its init, and tells the parent how.
+	// In a PID namespace, reboot(2) only terminates init and reports the command to its parent.
 	"sys_boot": unix.CAP_SYS_BOOT,
 }
 
-// lastPossible is more than any kernel has: capabilities are two 32-bit words.
+// lastPossible is the highest possible capability: a set is two 32-bit words.
 const lastPossible = 63
 
 // dropCapabilities reduces the bounding set of the calling thread to allowed.

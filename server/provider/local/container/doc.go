@@ -12,10 +12,10 @@
 //     (file systems mounted inside have no devices), the host's clock, the sysctls that are not its own, kernel modules,
 //     sysrq and /proc/kcore. That is why /proc needs no masks, and why there is no device filter: nothing depends on a
 //     list of ours being complete, and it is the same on pure cgroup2 hosts and hybrid ones.
-//   - The capability bounding set is an allow list all the same, so that units with ConditionCapability see the truth:
-//     chrony, for one, must know that it cannot set the clock.
-//   - Nothing of the machine is mounted in the host's mount namespace, and of the host's in the keeper's only /proc, /sys
-//     and libraries. When the keeper and its machine are gone, so are their mounts.
-//   - The helpers need nothing of the server after their specification was written: a server killed at any instruction
-//     leaves either a running, recorded machine or a partial one that is recorded and that a later call removes.
+//   - The capability bounding set is an allow list as well, so that ConditionCapability works: chrony, for example, must detect
+//     that it cannot set the clock.
+//   - Nothing of the machine is mounted in the host's mount namespace, and the keeper's namespace retains only the host's /proc,
+//     /sys and libraries. When the keeper and its machine are gone, so are their mounts.
+//   - The helpers do not depend on the server after their specification was written: a server killed at any instruction leaves
+//     either a running, recorded machine or a partial one that is recorded and that a later call removes.
 package container

@@ -28,7 +28,7 @@ func become(input *os.File) error {
 		return fmt.Errorf("cannot read specification: %w", err)
 	}
 	unix.Umask(0o022)
-	// Now that this process is in the payload cgroup that becomes the root of the namespace.
+	// This process is already in the payload cgroup, which becomes the root of the new namespace.
 	if err := unix.Unshare(unix.CLONE_NEWCGROUP); err != nil {
 		return fmt.Errorf("cannot make cgroup namespace: %w", err)
 	}

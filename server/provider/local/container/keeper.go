@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/host/process"
 )
 
-// keeper starts the machine, and again whenever it reboots. It needs neither the server nor the host's file systems.
+// keeper boots the machine and handles its reboots. It needs neither the server nor the host's file systems.
 type keeper struct {
 	spec Spec
 	self process.Process
@@ -25,7 +25,7 @@ type keeper struct {
 	null       *os.File
 }
 
-// outer runs as the host's root in its own mount namespace, in the machine's cgroup. It says on result whether init was
+// outer runs as the host's root in its own mount namespace, in the machine's cgroup. It reports on the result pipe whether init was
 // executed, and stays until the machine is off.
 func outer(input io.Reader, result *os.File) error {
 	unix.CloseOnExec(int(result.Fd()))
@@ -36,7 +36,7 @@ func outer(input io.Reader, result *os.File) error {
 		init, err = k.boot()
 	}
 	if err != nil {
-		_, _ = fmt.Fprintln(result, err) // a server that is dead reads the record
+		_, _ = fmt.Fprintln(result, err) // if the server has died, its successor reads the record
 		return err
 	}
 	_, _ = fmt.Fprintln(result, started)
@@ -44,14 +44,14 @@ func outer(input io.Reader, result *os.File) error {
 	return k.keep(init)
 }
 
-// prepare makes what all boots share, and leaves the host's file systems.
+// prepare sets up the mounts shared by all boots and detaches from the host's file systems.
 func (k *keeper) prepare(input io.Reader) error {
 	if err := json.NewDecoder(input).Decode(&k.spec); err != nil {
 		return fmt.Errorf("cannot read specification: %w", err)
 	}
 	unix.Umask(0)
-	// Root inside cannot raise a hard limit: it gets the one that systemd gives on a host (systemd.exec(5), LimitNOFILE).
-	// A host without CAP_SYS_RESOURCE, itself a container, hands on the one that it has.
+	// Root inside cannot raise a hard limit: it gets the one that systemd gives on a host (systemd.exec(5), LimitNOFILE). A host
+	// without CAP_SYS_RESOURCE, itself a container, passes on its own limit.
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1024, Max: 524288}); err != nil && !errors.Is(err, unix.EPERM) {
 		return fmt.Errorf("cannot set limit of open files: %w", err)
 	}
@@ -80,9 +80,9 @@ func (k *keeper) prepare(input io.Reader) error {
 	return nil
 }
 
-// leaveHost makes the stage the root, so that the host's file systems are not held by the machine. /proc and /sys stay: root
-// inside may mount its own only where they are seen whole (user_namespaces(7)). So do the host's libraries, for a binary that
-// is linked to them.
+// leaveHost makes the stage the root, so that the host's file systems are not held by the machine. /proc and /sys stay: root inside
+// may mount its own only if the host's are fully visible (user_namespaces(7)). So do the host's libraries, for a binary that is
+// linked to them.
 func leaveHost() error {
 	for _, dir := range []string{"/proc", "/sys", "/lib", "/lib64"} {
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -123,7 +123,7 @@ func (k *keeper) boot() (*innerProcess, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot make namespaces: %w", err)
 	}
-	// Until the specification is written the inner helper waits; should this process die, it reads an end and exits.
+	// The inner helper waits for the specification. If this process dies first, it reads EOF and exits.
 	if err := connect(k.spec.Link, child.cmd.Process.Pid); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot connect the machine: %w", err), child.kill())
 	}
@@ -148,11 +148,11 @@ func (k *keeper) boot() (*innerProcess, error) {
 	return child, nil
 }
 
-// keep boots the machine again for as long as it asks for that. In a PID namespace reboot(2) ends init with SIGHUP for a
-// restart and with SIGINT for the end.
+// keep waits for init to exit, and boots the machine again after a reboot. In a PID namespace reboot(2) ends init with SIGHUP for a
+// restart and with SIGINT for a power-off.
 func (k *keeper) keep(init *innerProcess) error {
 	for {
-		_ = init.cmd.Wait() // the state tells
+		_ = init.cmd.Wait() // the exit status is read below
 		ended := "it was powered off"
 		status, _ := init.cmd.ProcessState.Sys().(syscall.WaitStatus)
 		switch {
@@ -189,7 +189,7 @@ func (k *keeper) delegate() (*os.File, error) {
 	return k.group.Open(Payload)
 }
 
-// sweep removes a cgroup and all below it. Its last processes may be about to end.
+// sweep removes a cgroup tree, retrying while its last processes exit.
 func (k *keeper) sweep(name string) error {
 	entries, err := fs.ReadDir(k.group.FS(), name)
 	if errors.Is(err, fs.ErrNotExist) {

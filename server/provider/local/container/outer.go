@@ -38,7 +38,7 @@ func Init(args []string) int {
 	return 0
 }
 
-// mountRoot mounts the overlay on stageRoot. The directories are opened first, for they may be below what gets hidden.
+// mountRoot mounts the overlay on stageRoot. The directories are opened first, because the stage mount may hide them.
 func mountRoot(spec Spec) error {
 	var paths []string
 	for _, path := range []string{spec.Lower, Upper(spec.Dir), Work(spec.Dir)} {
@@ -65,8 +65,8 @@ func mountRoot(spec Spec) error {
 		return fmt.Errorf("cannot map ids of the root file system (the file system of %s must support id-mapped mounts, "+
 			"as ext4, xfs and btrfs do): %w", spec.Lower, err)
 	}
-	// volatile: no write is waited for, so that a machine whose host crashed may lack its last ones. The kernel leaves a mark of
-	// it that keeps the layer from being mounted again.
+	// The volatile option skips syncs, so a host crash may lose recent writes. It leaves a marker that must be removed before the
+	// layer can be mounted again.
 	if err := os.RemoveAll(filepath.Join(Work(spec.Dir), "work", "incompat")); err != nil {
 		return err
 	}
@@ -101,8 +101,8 @@ func openExecutable() (*os.File, error) {
 	return running, named.Close()
 }
 
-// placeExecutable makes this binary executable by the machine's ids, wherever it is and whatever its mode: bound, or copied
-// where that cannot be.
+// placeExecutable makes this binary executable by the machine's ids, regardless of its path and mode. It uses a bind mount, or else
+// a copy.
 func placeExecutable(exe *os.File) error {
 	info, err := exe.Stat()
 	if err != nil {
@@ -138,7 +138,7 @@ func mountLower(source string, base int) error {
 	return unix.MoveMount(tree, "", unix.AT_FDCWD, stageDir+stageLower, unix.MOVE_MOUNT_F_EMPTY_PATH)
 }
 
-// userNamespace returns a user namespace with the machine's mapping: that of a process that does nothing else.
+// userNamespace returns a user namespace with the machine's id mapping, held by an idle process until done is called.
 func userNamespace(base int) (f *os.File, done func(), err error) {
 	cmd := exec.Command("/bin/cat")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
@@ -215,7 +215,7 @@ func connect(link Link, pid int) error {
 	if err != nil {
 		return err
 	}
-	// The kernel removes the one of the boot before in its own time.
+	// The kernel removes the previous boot's link asynchronously.
 	if old, err := netlink.LinkByName(link.Host); err == nil {
 		if err := netlink.LinkDel(old); err != nil && !errors.Is(err, unix.ENODEV) {
 			return err
@@ -286,7 +286,7 @@ func (p *innerProcess) release(spec Spec) error {
 
 func (p *innerProcess) kill() error {
 	err := p.cmd.Process.Kill()
-	_ = p.cmd.Wait() // it says that it was killed
+	_ = p.cmd.Wait() // always reports the kill
 	if errors.Is(err, os.ErrProcessDone) {
 		return nil
 	}

@@ -13,21 +13,21 @@ import (
 // recordFile is where the keeper records the machine's init, in the machine's directory.
 const recordFile = "init.json"
 
-// State is what is recorded of a machine that was started.
+// State is the stored record of a started machine.
 type State struct {
 	// Process is the machine's init.
 	process.Process
-	// Keeper waits for the end of init. It, Lower and On are set once init was executed.
+	// Keeper is the parent of init. Keeper, Lower and On are set once init has been executed.
 	Keeper process.Process
 	// Lower is the root file system below the machine's own layer.
 	Lower string
-	// On says that the machine is to run: it is started again whatever ended it but its own order, or its killer.
+	// On is true if the machine should be running. The keeper clears it when the machine powers off or its init is killed.
 	On bool
-	// Ended says why it is not, where that is known.
+	// Ended is the reason why the machine stopped, if known.
 	Ended string
 }
 
-// Record returns what is recorded of the machine in dir; fs.ErrNotExist where none was started.
+// Record reads the state of the machine in dir. It returns fs.ErrNotExist if the machine was never started.
 func Record(dir string) (State, error) {
 	var s State
 	err := files.ReadJSON(filepath.Join(dir, recordFile), &s)

@@ -10,7 +10,8 @@ import (
 // Command is the first argument with which the server's binary must call [Init].
 const Command = "local-init"
 
-// Spec says what to start. It crosses to the helpers as JSON over a pipe, never over the command line: UserData holds a token.
+// Spec describes a container. It is passed to the helpers as JSON over a pipe, never on the command line, because Seed holds a
+// token.
 type Spec struct {
 	MachineID string
 	Hostname  string
@@ -23,7 +24,7 @@ type Spec struct {
 	// cgroup namespace.
 	Group string
 	Link  Link
-	// Seed are the files of cloud-init's NoCloud data source, by name. Nil starts a machine again that has them.
+	// Seed are the files of cloud-init's NoCloud data source, by name. It is nil for a restart.
 	Seed map[string][]byte
 }
 
@@ -39,8 +40,8 @@ type Link struct {
 // Payload is the name of the cgroup of a machine's processes, which is delegated to its root.
 const Payload = "payload"
 
-// Where the keeper puts things in its own mount namespace: first over the host's /run, which then becomes its root. Every
-// directory on the way may be searched by the machine's ids, which the directories of the server need not allow.
+// Paths in the keeper's mount namespace. The stage is mounted over /run and then becomes the root. Unlike the server's directories,
+// these are searchable by the machine's ids.
 const (
 	stageDir   = "/run"
 	stageRoot  = "/root"
@@ -48,7 +49,7 @@ const (
 	stageExe   = "/init"
 )
 
-// Upper and Work are the directories of the overlay within a machine's directory.
+// Upper is the overlay's upper directory.
 func Upper(dir string) string { return filepath.Join(dir, "upper") }
 
 // Work is the overlay's work directory.

@@ -13,12 +13,12 @@ import (
 	"syscall"
 )
 
-// started is what the keeper says when init was executed; all else is why it was not.
+// started is the keeper's report of success. Any other text is an error message.
 const started = "started"
 
-// Start runs the keeper in the cgroup of aux (an open cgroup2 directory) and waits until /sbin/init was executed. The keeper
-// and the machine write their early console to console. When Start fails, processes may be left in the machine's cgroups:
-// the caller kills them. When ctx ends before, the keeper is killed, which may leave a started machine: the record tells.
+// Start runs the keeper in the cgroup of aux (an open cgroup2 directory) and waits until /sbin/init was executed. The keeper and
+// the machine write their early console to console. When Start fails, processes may be left in the machine's cgroups: the caller
+// kills them. If ctx ends first, the keeper is killed; the record shows whether the machine started.
 func Start(ctx context.Context, spec Spec, aux, console *os.File) error {
 	input, err := json.Marshal(spec)
 	if err != nil {
@@ -43,11 +43,11 @@ func Start(ctx context.Context, spec Spec, aux, console *os.File) error {
 		CgroupFD:     int(aux.Fd()),
 	}
 	err = cmd.Start()
-	_ = result.Close() // the keeper has it
+	_ = result.Close() // the keeper has its own copy
 	if err != nil {
 		return fmt.Errorf("cannot start container: %w", err)
 	}
-	// The keeper lives as long as the machine, longer than this process perhaps: here it is only to be reaped.
+	// Reap the keeper if it exits. It may outlive this process.
 	go func() { _ = cmd.Wait() }()
 	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
 	text, err := io.ReadAll(io.LimitReader(answer, 4096))

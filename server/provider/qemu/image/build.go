@@ -25,14 +25,14 @@ type Builder struct {
 const (
 	// diskSize of a built image in bytes. Overlays are this large or larger; their file system grows at the first boot.
 	diskSize = 3 << 30
-	// kernelArgs keeps the name of the network interface, reboots after a panic, and says on the console what goes wrong.
+	// kernelArgs keeps the name of the network interface, reboots after a panic, and prints failures on the console.
 	kernelArgs  = "root=" + rootfs.RootDevice + " rw console=ttyS0 net.ifnames=0 panic=10 quiet systemd.show_status=auto"
 	buildPrefix = ".build-"
-	// version of what build does with the root file system.
+	// version must change whenever build produces a different image.
 	version = "1"
 )
 
-// Name of the finished image, or of the one to build: it changes with all that it is made from.
+// Name returns the image's name, a hash of all its inputs.
 func (b *Builder) Name(release rootfs.Release) string {
 	tree := b.Archive.Builder("/", rootfs.VirtualMachine(release)).Path()
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s", version, tree, int64(diskSize), kernelArgs))
@@ -69,7 +69,7 @@ func (b *Builder) Ensure(ctx context.Context, release rootfs.Release) (Image, er
 		return Image{}, fmt.Errorf("cannot lock images: %w", err)
 	}
 	defer lock.Release()
-	if i, ok := b.Ready(release); ok { // the other build
+	if i, ok := b.Ready(release); ok { // built while waiting for the lock
 		return i, nil
 	}
 	temp := filepath.Join(b.Dir, buildPrefix+b.Name(release))
@@ -87,7 +87,7 @@ func (b *Builder) Ensure(ctx context.Context, release rootfs.Release) (Image, er
 	return i, errors.Join(os.Rename(temp, filepath.Dir(i.Path)), files.SyncDir(b.Dir))
 }
 
-// build makes disk and kernel in dir. The tree that they come from is not kept: a disk needs it no more.
+// build creates the disk and kernel in dir, then deletes the source tree.
 func (b *Builder) build(ctx context.Context, dir string, release rootfs.Release) error {
 	trees := filepath.Join(b.Dir, "trees")
 	tree, err := b.Archive.Build(ctx, trees, rootfs.VirtualMachine(release))

@@ -35,7 +35,7 @@ type Fetcher struct {
 	Client *http.Client
 	// MaxBytes bounds an image. Default: 64 GiB.
 	MaxBytes int64
-	// Progress gets a line now and then; nil discards them.
+	// Progress receives progress messages. It may be nil.
 	Progress func(line string)
 }
 
@@ -50,8 +50,8 @@ const (
 // qcow2Magic begins every qcow2 file (QEMU, docs/interop/qcow2.txt).
 const qcow2Magic = "QFI\xfb"
 
-// Ensure returns the image, downloading and verifying it when needed. A download that was interrupted goes on where it
-// stopped. What cannot be the image is errs.Invalid; what the next call may cure is errs.Unavailable.
+// Ensure returns the image, downloading and verifying it when needed. An interrupted download is resumed. Permanent errors are
+// errs.Invalid, and temporary ones errs.Unavailable.
 func (f *Fetcher) Ensure(ctx context.Context, s Source) (Image, error) {
 	path := filepath.Join(f.Dir, s.SHA256)
 	if _, err := os.Stat(path); err == nil {
@@ -64,7 +64,7 @@ func (f *Fetcher) Ensure(ctx context.Context, s Source) (Image, error) {
 	if err != nil {
 		return Image{}, err
 	}
-	defer func() { _ = lock.Remove() }() // it holds nothing
+	defer func() { _ = lock.Remove() }() // a leftover lock file is harmless
 	if _, err := os.Stat(path); err == nil {
 		return f.open(ctx, path)
 	}
@@ -87,8 +87,7 @@ func (f *Fetcher) progress(line string) {
 	}
 }
 
-// open reads an image's format from its first bytes: qemu-img would take a raw disk for whatever its first bytes claim,
-// and they are the image's own.
+// open inspects an image as either qcow2 or raw. The content is untrusted, so qemu-img must not probe for other formats.
 func (f *Fetcher) open(ctx context.Context, path string) (Image, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -106,7 +105,8 @@ func (f *Fetcher) open(ctx context.Context, path string) (Image, error) {
 	return inspect(ctx, path, format)
 }
 
-// fetch fills part with the source's content and verifies it. What is wrong is removed, what is incomplete stays.
+// fetch downloads the source to part and verifies it. A file with the wrong hash is removed; an incomplete one is kept for
+// resuming.
 func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
 	out, err := os.OpenFile(part, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
@@ -147,7 +147,7 @@ func seekStart(f *os.File) error {
 	return err
 }
 
-// copy appends what in has, within the bound.
+// copy appends in to out and sum, up to a total of MaxBytes.
 func (f *Fetcher) copy(out io.Writer, sum hash.Hash, in io.Reader, have int64) error {
 	limit := f.MaxBytes
 	if limit == 0 {
@@ -167,7 +167,7 @@ func (f *Fetcher) copy(out io.Writer, sum hash.Hash, in io.Reader, have int64) e
 	return errs.New(errs.Invalid, "the image has more than %d bytes", limit)
 }
 
-// source opens the content from an offset on, or from its begin where that cannot be.
+// source opens the content at offset, or at 0 if the source cannot resume.
 func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.ReadCloser, begins int64, err error) {
 	if strings.HasPrefix(s.URL, "/") {
 		file, err := os.Open(s.URL)
@@ -208,7 +208,7 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 		if _, err := fmt.Sscanf(response.Header.Get("Content-Range"), "bytes %d-", &from); err == nil && from == offset {
 			return body, offset, nil
 		}
-	case http.StatusRequestedRangeNotSatisfiable: // all of it is here: the hash decides
+	case http.StatusRequestedRangeNotSatisfiable: // already complete, if the hash matches
 		return io.NopCloser(strings.NewReader("")), offset, body.Close()
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden, http.StatusUnauthorized:
 		return nil, 0, errors.Join(errs.New(errs.Invalid, "cannot download the image: the server answers %s", response.Status), body.Close())
@@ -216,7 +216,7 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 	return nil, 0, errors.Join(errs.New(errs.Unavailable, "cannot download the image: the server answers %s", response.Status), body.Close())
 }
 
-// watched ends a download whose bytes do not come any more.
+// watched cancels a download that stalls.
 type watched struct {
 	io.ReadCloser
 	watchdog *time.Timer

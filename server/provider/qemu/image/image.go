@@ -47,7 +47,8 @@ func Run(ctx context.Context, name string, args ...string) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", &stdout, &stderr
-	// It dies with the server, or it would write into what the next one makes. That follows the thread which starts it.
+	// Kill the program if the server dies, so that it cannot corrupt the next server's files. Pdeathsig is tied to the starting
+	// thread.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -58,15 +59,14 @@ func Run(ctx context.Context, name string, args ...string) ([]byte, error) {
 	return stdout.Bytes(), nil
 }
 
-// info is what `qemu-img info --output=json` says.
+// info is the output of `qemu-img info --output=json`.
 type info struct {
 	VirtualSize int64           `json:"virtual-size"`
 	Backing     string          `json:"backing-filename"`
 	Format      json.RawMessage `json:"format-specific"`
 }
 
-// Size returns the size in bytes of what a machine sees of a qcow2 disk, which may be in use. The error is fs.ErrNotExist where
-// there is none.
+// Size returns the virtual size in bytes of a qcow2 disk, which may be in use. It returns fs.ErrNotExist for a missing disk.
 func Size(ctx context.Context, path string) (int64, error) {
 	if _, err := os.Stat(path); err != nil {
 		return 0, err
@@ -82,7 +82,8 @@ func Size(ctx context.Context, path string) (int64, error) {
 	return i.VirtualSize, nil
 }
 
-// inspect reads a disk of a known format. It refuses one that refers to other files: they would be the host's.
+// inspect reads a disk of a known format. It refuses one that refers to other files, which would expose the host's files to the
+// guest.
 func inspect(ctx context.Context, path, format string) (Image, error) {
 	out, err := Run(ctx, "qemu-img", "info", "--output=json", "-f", format, path)
 	if err != nil {

@@ -103,7 +103,7 @@ func load() (*Models, error) {
 	return m, nil
 }
 
-// moduleDir finds the module in the module cache; only where it is not there yet it is downloaded.
+// moduleDir finds the module in the module cache, downloading it if needed.
 func moduleDir() (string, error) {
 	for _, cache := range cacheDirs() {
 		dir := filepath.Join(cache, filepath.FromSlash(modulePath)+"@"+moduleVersion)

@@ -58,8 +58,8 @@ func (n *node) put(path []string, value string) bool {
 	return child.put(path[1:], value)
 }
 
-// Query parses the parameters of an action, without Action and Version, into a tree of maps by the names of the model's
-// members, slices, strings, booleans, int64 and float64, and says all that is wrong with them.
+// Query parses the parameters of an action, without Action and Version, into a tree of maps by the names of the model's members,
+// slices, strings, booleans, int64 and float64, and returns all problems.
 func (s *Service) Query(action string, form url.Values) (map[string]any, []Problem) {
 	c := &checker{service: s}
 	root := new(node)
@@ -84,9 +84,9 @@ func (s *Service) Query(action string, form url.Values) (map[string]any, []Probl
 type checker struct {
 	service  *Service
 	problems []Problem
-	// elements are the members of each structure that was met, by the names of their elements.
+	// elements caches each structure's members by element name.
 	elements map[string]map[string]string
-	// patterns are those that were met; nil where a pattern cannot be checked.
+	// patterns caches compiled patterns; nil if a pattern is unsupported.
 	patterns map[string]*regexp.Regexp
 }
 
@@ -94,7 +94,7 @@ func (c *checker) say(code, shape, path, text string) {
 	c.problems = append(c.problems, Problem{Code: code, Shape: shape, Path: path, Text: text})
 }
 
-// queryName is where a member has its place in a form.
+// queryName returns a member's name in a form.
 func (c *checker) queryName(member string, ref *Ref) string {
 	switch {
 	case c.service.Metadata.Protocol != "ec2":

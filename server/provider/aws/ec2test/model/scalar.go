@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// scalar parses the text of a value and checks it; nil if it is none of its shape.
+// scalar parses and validates a value. It returns nil if the text does not match the shape's type.
 func (c *checker) scalar(name, text, path string) any {
 	shape := c.service.Shapes[name]
 	bad := func(what string) any {

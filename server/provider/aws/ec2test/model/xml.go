@@ -17,7 +17,7 @@ type element struct {
 	children []*element
 }
 
-// XML says all that is wrong with the body of a successful answer to an action.
+// XML validates the body of a successful response.
 func (s *Service) XML(action string, body []byte) []Problem {
 	c := &checker{service: s}
 	root, err := parse(body)
