@@ -4,9 +4,11 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/host/archive"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 // Site configures where a provider stores its machines on this host and where it gets their packages.
@@ -47,3 +49,20 @@ func (s *Site) Complete() error {
 
 // Scope returns the name that marks the provider's resources on the host.
 func (s *Site) Scope() string { return Scope(s.ClusterID, s.Name) }
+
+// Capabilities returns those of a provider on this host. The settle window is short, because a launch cannot continue after
+// Launch has returned or the server has died.
+func Capabilities() provider.Capabilities {
+	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
+}
+
+// CheckLaunch returns Invalid for a request that is malformed or belongs to another cluster.
+func (s *Site) CheckLaunch(launch provider.LaunchRequest) error {
+	switch id, cluster := launch.Request.GetMachineId(), launch.Request.GetClusterId(); {
+	case !ValidID(id):
+		return provider.Errorf(provider.Invalid, "cannot launch machine: invalid id %q", id)
+	case cluster != s.ClusterID:
+		return provider.Errorf(provider.Invalid, "cannot launch machine %s: it belongs to cluster %q, not %q", id, cluster, s.ClusterID)
+	}
+	return launch.Check(Capabilities().UserDataLimit)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -94,6 +95,22 @@ func KindOf(err error) Kind {
 	}
 	return Unknown
 }
+
+// Reclassify changes the kind of err to the given one if it is among from. Other errors, and nil, are returned unchanged.
+func Reclassify(err error, to Kind, from ...Kind) error {
+	if !slices.Contains(from, KindOf(err)) {
+		return err
+	}
+	return Errorf(to, "%w", err)
+}
+
+// Uncertain turns the kinds that imply that there is no instance into Unknown. Use it once an instance may exist.
+func Uncertain(err error) error {
+	return Reclassify(err, Unknown, NotFound, NoCapacity, QuotaExceeded, Invalid)
+}
+
+// InvalidIfMissing turns NotFound into Invalid, for a request that refers to a missing resource such as an image or a network.
+func InvalidIfMissing(err error) error { return Reclassify(err, Invalid, NotFound) }
 
 // AfterOf returns how long err asks to wait, or zero.
 func AfterOf(err error) time.Duration {

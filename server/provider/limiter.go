@@ -67,12 +67,8 @@ func (l *Limiter) rest(ctx context.Context) error {
 		if d <= 0 {
 			return ctx.Err()
 		}
-		timer := time.NewTimer(d)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-			return ctx.Err()
+		if err := Sleep(ctx, d); err != nil {
+			return err
 		}
 	}
 }
@@ -88,3 +84,14 @@ func (l *Limiter) Throttled(after time.Duration) {
 
 // Calls returns how many calls were let through.
 func (l *Limiter) Calls() uint64 { return l.calls.Load() }
+
+// Sleep waits until d has passed or ctx ends, and returns the error of ctx.
+func Sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}

@@ -2,9 +2,24 @@ package provider
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 )
+
+// Glob compiles a name in which * matches any characters.
+func Glob(name string) *regexp.Regexp {
+	quoted := regexp.QuoteMeta(strings.ToValidUTF8(name, "\uFFFD"))
+	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(quoted, `\*`, ".*") + "$")
+}
+
+// Suggest returns an error suffix such as "; nearest: a, b" for a name that does not exist, or "" if no candidate resembles it.
+func Suggest(name string, candidates []string) string {
+	if near := Nearest(name, candidates, 3); len(near) > 0 {
+		return "; nearest: " + strings.Join(near, ", ")
+	}
+	return ""
+}
 
 // Nearest returns up to n candidates that resemble name, best first: those that differ only in case, then prefixes and substrings,
 // then those within a few edits. Ties are sorted by name. The result may be empty.

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"iter"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,7 +35,7 @@ type Provider interface {
 	Prune(ctx context.Context, machineID, keep string) error
 	// EnsureNetwork sets the network up and returns its specification with the provider's values filled in.
 	EnsureNetwork(ctx context.Context, network *provisionrv1.Network) (*provisionrv1.NetworkSpec, error)
-	// Console returns the tail of the machine's console, at most 64 KiB.
+	// Console returns the tail of the machine's console, at most [ConsoleLimit] bytes.
 	Console(ctx context.Context, machineID, providerID string) (string, error)
 	// Capabilities are constant.
 	Capabilities() Capabilities
@@ -44,6 +45,50 @@ type Provider interface {
 type LaunchRequest struct {
 	Request  *provisionrv1.LaunchRequest
 	UserData []byte
+}
+
+// Check returns Invalid for a request without a machine id, with too much user-data, or with a kept disk that it does not describe.
+func (l LaunchRequest) Check(userDataLimit int) error {
+	id := l.Request.GetMachineId()
+	switch {
+	case id == "":
+		return Errorf(Invalid, "the launch request names no machine")
+	case len(l.UserData) > userDataLimit:
+		return Errorf(Invalid, "cannot launch machine %s: user-data has %d bytes, more than %d", id, len(l.UserData), userDataLimit)
+	}
+	for _, n := range l.Request.GetKeptDisks() {
+		if n < 1 || int(n) > len(l.Request.GetHardware().GetDisks()) {
+			return Errorf(Invalid, "cannot launch machine %s: the request has no disk %d to keep", id, n)
+		}
+	}
+	return nil
+}
+
+// ListAll implements List for a provider that collects all instances before it yields any.
+func ListAll(list func() ([]Instance, error)) iter.Seq2[Instance, error] {
+	return func(yield func(Instance, error) bool) {
+		all, err := list()
+		if err != nil {
+			yield(Instance{}, err)
+			return
+		}
+		for _, i := range all {
+			if !yield(i, nil) {
+				return
+			}
+		}
+	}
+}
+
+// SpotOrder returns the values of Choice.spot to offer for a wish, in order of preference.
+func SpotOrder(w *provisionrv1.Wish) []bool {
+	switch {
+	case w.GetSpot() == nil:
+		return []bool{false}
+	case w.GetSpot().GetFallback():
+		return []bool{true, false}
+	}
+	return []bool{true}
 }
 
 // DiskKeeper is implemented by providers whose disks can outlive their machine.
@@ -100,6 +145,17 @@ type Firewall struct {
 	Labels map[string]string
 	// Kept describes, for users, traffic that the machines accept but the group blocks, because groups have no deny rules.
 	Kept []string
+}
+
+// Pools returns the pools whose groups the firewall needs, without duplicates: its own, then the sources of its rules.
+func (f Firewall) Pools() []string {
+	pools := []string{f.Pool}
+	for _, r := range f.Rules {
+		if r.Pool != "" && !slices.Contains(pools, r.Pool) {
+			pools = append(pools, r.Pool)
+		}
+	}
+	return pools
 }
 
 // FirewallRule allows a protocol on ports from one source.
@@ -170,6 +226,9 @@ type Capabilities struct {
 	// ListPage is the page size of the provider's list API. Zero means that listing is free.
 	ListPage int
 }
+
+// ConsoleLimit bounds the result of Console, in bytes.
+const ConsoleLimit = 64 << 10
 
 // ConsoleTail returns at most the last n bytes of console output as valid UTF-8.
 func ConsoleTail(console string, n int) string {

@@ -57,3 +57,14 @@ func TestRegistry(t *testing.T) {
 		t.Errorf("a removed provider is still there: %v", r.Names())
 	}
 }
+
+func TestUncertain(t *testing.T) {
+	for kind, want := range map[provider.Kind]provider.Kind{
+		provider.NotFound: provider.Unknown, provider.Invalid: provider.Unknown, provider.QuotaExceeded: provider.Unknown, provider.NoCapacity: provider.Unknown,
+		provider.Unauthorized: provider.Unauthorized, provider.RateLimited: provider.RateLimited, provider.Unknown: provider.Unknown,
+	} {
+		if got := provider.KindOf(provider.Uncertain(provider.Errorf(kind, "x"))); got != want {
+			t.Errorf("%s became %s, want %s", kind, got, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,18 +37,10 @@ type Config struct {
 
 // Complete fills in defaults, with logger as the default logger.
 func (c *Config) Complete(logger *slog.Logger) {
-	if c.CacheDir == "" {
-		c.CacheDir = "/var/cache/provisionr"
-	}
-	if c.AptDir == "" {
-		c.AptDir = "/etc/apt"
-	}
-	if c.CacheBytes == 0 {
-		c.CacheBytes = 8 << 30
-	}
-	if c.Logger == nil {
-		c.Logger = logger
-	}
+	c.CacheDir = cmp.Or(c.CacheDir, "/var/cache/provisionr")
+	c.AptDir = cmp.Or(c.AptDir, "/etc/apt")
+	c.CacheBytes = cmp.Or(c.CacheBytes, 8<<30)
+	c.Logger = cmp.Or(c.Logger, logger)
 }
 
 // Archive is safe for concurrent use, also by several processes.

@@ -31,12 +31,12 @@ func Write(path string, data []byte) error {
 	if err := os.Rename(temp, path); err != nil {
 		return err
 	}
-	return SyncDir(filepath.Dir(path))
+	return Sync(filepath.Dir(path))
 }
 
-// SyncDir flushes a directory's entries to disk.
-func SyncDir(dir string) error {
-	f, err := os.Open(dir)
+// Sync flushes a file, or a directory's entries, to disk.
+func Sync(path string) error {
+	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (s *Store) Destroy(ctx context.Context, scope, id, link string) error {
 
 // Cleanup removes all machines, the scope's cgroups, the networks and the store's directories. It continues after errors and
 // returns all of them; a later call removes the rest.
-func (s *Store) Cleanup(ctx context.Context, scope string, networks *network.Manager, terminate func(ctx context.Context, id string) error) error {
+func (s *Store) Cleanup(ctx context.Context, scope string, networks *network.Manager, destroy func(ctx context.Context, id string) error) error {
 	all, err := cgroup.Of(scope, "")
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (s *Store) Cleanup(ctx context.Context, scope string, networks *network.Man
 	}
 	var failed error
 	for _, id := range ids {
-		failed = errors.Join(failed, terminate(ctx, id))
+		failed = errors.Join(failed, s.Terminate(ctx, id, destroy))
 	}
 	failed = errors.Join(failed, all.Destroy(ctx), networks.Remove(ctx))
 	if failed != nil {

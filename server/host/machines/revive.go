@@ -6,6 +6,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 // reviveInterval is how often Revive looks for abandoned machines.
@@ -14,7 +15,7 @@ const reviveInterval = 5 * time.Second
 // Revive restarts abandoned machines with their disks until ctx ends, for example after a host reboot. It calls start under the
 // machine's lock and retries until that succeeds.
 func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error) {
-	said := map[string]string{}
+	logged := map[string]string{}
 	for {
 		ids, err := s.IDs()
 		if err != nil {
@@ -29,15 +30,13 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 			case ctx.Err() != nil:
 			case err == nil:
 				log.InfoContext(ctx, "machine started again", "machine", id)
-			case said[id] != err.Error():
-				said[id] = err.Error()
+			case logged[id] != err.Error():
+				logged[id] = err.Error()
 				log.WarnContext(ctx, "cannot start machine again yet", "machine", id, "error", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if provider.Sleep(ctx, reviveInterval) != nil {
 			return
-		case <-time.After(reviveInterval):
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (s *Store) Commit(request *provisionrv1.LaunchRequest) error {
 	if err := os.Rename(temp, dir); err != nil {
 		return err
 	}
-	return files.SyncDir(s.Dir())
+	return files.Sync(s.Dir())
 }
 
 // Request returns a machine's launch request, or nil if its directory is partly removed. It returns fs.ErrNotExist if there is no

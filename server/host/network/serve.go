@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/ntp"
 	"github.com/provisionr/provisionr/server/host/files"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 // Serve serves the package proxy and NTP on the gateways of all current and future networks until ctx ends. Networks that are
@@ -71,10 +72,8 @@ func (m *Manager) keep(ctx context.Context, name string, n Network, serve func()
 			return
 		}
 		m.config.Logger.ErrorContext(ctx, "service of a network failed", "service", name, "network", n.Name, "gateway", n.Gateway, "error", err)
-		select {
-		case <-ctx.Done():
+		if provider.Sleep(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

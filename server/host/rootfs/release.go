@@ -3,8 +3,6 @@ package rootfs
 import (
 	"slices"
 	"strings"
-
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // Release is a release of Debian.
@@ -22,12 +20,12 @@ func Releases() []Release { return slices.Clone(releases) }
 // the machines of those pools.
 func Default() Release { return releases[1] }
 
-// Find returns the release of an operating system and whether it is supported. Nil means [Default].
-func Find(os *provisionrv1.OperatingSystem) (Release, bool) {
-	if os == nil {
+// Find returns the release of an operating system and whether it is supported. Empty arguments mean [Default].
+func Find(distribution, number string) (Release, bool) {
+	if distribution == "" && number == "" {
 		return Default(), true
 	}
-	i := slices.IndexFunc(releases, func(r Release) bool { return os.GetDistribution() == "debian" && os.GetRelease() == r.Number })
+	i := slices.IndexFunc(releases, func(r Release) bool { return distribution == "debian" && number == r.Number })
 	if i < 0 {
 		return Release{}, false
 	}

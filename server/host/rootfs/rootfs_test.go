@@ -85,7 +85,7 @@ func TestSourcesOfOtherReleases(t *testing.T) {
 		{"11", "deb http://archive.debian.org/debian bullseye main\n", "http://archive.debian.org/debian bullseye main"},
 	} {
 		host["sources.list"] = test.add
-		release, _ := Find(&provisionrv1.OperatingSystem{Distribution: "debian", Release: test.release})
+		release, _ := Find("debian", test.release)
 		sources, err := sourcesOf(host, release)
 		if err != nil {
 			t.Error(err)
@@ -120,7 +120,7 @@ func TestFind(t *testing.T) {
 		nil: "bookworm", {Distribution: "debian", Release: "13"}: "trixie", {Distribution: "debian", Release: "11"}: "bullseye",
 		{Distribution: "debian", Release: "10"}: "", {Distribution: "ubuntu", Release: "12"}: "",
 	} {
-		if got, ok := Find(os); got.Codename != want || ok != (want != "") {
+		if got, ok := Find(os.GetDistribution(), os.GetRelease()); got.Codename != want || ok != (want != "") {
 			t.Errorf("%v is %v, %v", os, got, ok)
 		}
 	}

@@ -3,6 +3,8 @@ package aws
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
@@ -42,13 +44,9 @@ func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
 	if err != nil {
 		return err
 	}
-	var known []string
-	for address := range all {
-		known = append(known, address)
-	}
 	for _, address := range wanted {
 		if _, ok := all[address]; !ok {
-			return unknownName("elastic address", address, known)
+			return unknownName("elastic address", address, slices.Collect(maps.Keys(all)))
 		}
 	}
 	return nil

@@ -51,23 +51,14 @@ func await(ctx context.Context, look func(context.Context) (missing string, err 
 	began := time.Now()
 	for pause := firstLook; ; pause = min(2*pause, lastLook) {
 		missing, err := look(ctx)
-		switch kind := provider.KindOf(err); {
-		case kind == provider.Invalid || kind == provider.NotFound || kind == provider.NoCapacity || kind == provider.QuotaExceeded:
-			return provider.Errorf(provider.Unknown, "%w", err)
-		case err != nil:
-			return err
-		case missing == "":
-			return nil
+		if err != nil || missing == "" {
+			return provider.Uncertain(err)
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-			return provider.Errorf(provider.Unknown, "%s: the call was cut off: %w", missing, ctx.Err())
+		if err := provider.Sleep(ctx, pause); err != nil {
+			return provider.Errorf(provider.Unknown, "%s: the call was cut off: %w", missing, err)
 		}
 		if time.Since(began) > attachTimeout {
-			return provider.Errorf(provider.Unknown, "%s still", missing)
+			return provider.Errorf(provider.Unknown, "timed out: %s", missing)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package aws
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -14,6 +13,13 @@ import (
 
 // userDataLimit in bytes before base64 ("Run commands when you launch an EC2 instance with user data input", EC2 User Guide).
 const userDataLimit = 16 << 10
+
+// Cache lifetimes. Data that decides launches and deletions, such as a pool's groups, is never cached.
+const (
+	catalogTTL = time.Hour        // types, offerings and regions
+	imageTTL   = 5 * time.Minute  // images, key pairs and placement groups
+	networkTTL = 30 * time.Second // a subnet's free addresses change with each launch
+)
 
 // Config of a Provider.
 type Config struct {
@@ -41,13 +47,13 @@ type Provider struct {
 	log     *slog.Logger
 	limiter *provider.Limiter
 	http    map[service]httpClient
-	cache   cache
+	cache   provider.Cache
 	recent  recent
 	notices notices
 	pause   backoff
 	lacking sync.Map // fallback warnings already logged
-	// firewall serializes changes to security groups, so that two calls do not create the same group.
-	firewall semaphore
+	// locks serializes changes to security groups, so that two calls do not create the same group.
+	locks provider.Locks
 
 	mu   sync.Mutex
 	apis *apis
@@ -69,11 +75,9 @@ func New(config Config) (*Provider, error) {
 	}
 	config.CallTimeout = cmp.Or(config.CallTimeout, time.Minute)
 	config.SettleWindow = cmp.Or(config.SettleWindow, 2*time.Minute)
-	if config.Logger == nil {
-		config.Logger = slog.Default()
-	}
+	config.Logger = cmp.Or(config.Logger, slog.Default())
 	p := &Provider{
-		config: config, limiter: config.Limiter, firewall: newSemaphore(),
+		config: config, limiter: config.Limiter,
 		log: config.Logger.With("provider", "aws", "region", config.Spec.GetRegion()),
 	}
 	if p.limiter == nil {
@@ -90,19 +94,3 @@ func New(config Config) (*Provider, error) {
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: p.config.SettleWindow, UserDataLimit: userDataLimit, ListPage: pageSize}
 }
-
-// semaphore is a lock whose wait ends with the context.
-type semaphore chan struct{}
-
-func newSemaphore() semaphore { return make(semaphore, 1) }
-
-func (s semaphore) acquire(ctx context.Context) error {
-	select {
-	case s <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return provider.Errorf(provider.Unknown, "waiting for another call: %w", ctx.Err())
-	}
-}
-
-func (s semaphore) release() { <-s }

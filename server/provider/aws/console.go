@@ -13,9 +13,6 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// consoleLimit in bytes is what EC2 keeps of a console.
-const consoleLimit = 64 << 10
-
 // Console implements provider.Provider. An instance that has written nothing yet has an empty console. If EC2 terminated the
 // instance or failed to start it, the last line gives the reason.
 func (p *Provider) Console(ctx context.Context, machineID, providerID string) (string, error) {
@@ -64,5 +61,5 @@ func (p *Provider) output(ctx context.Context, machineID string, chosen *types.I
 	if err != nil {
 		return "", provider.Errorf(provider.Unknown, "cannot read the console of machine %s: %w", machineID, err)
 	}
-	return provider.ConsoleTail(strings.ToValidUTF8(string(text), ""), consoleLimit), nil
+	return provider.ConsoleTail(strings.ToValidUTF8(string(text), ""), provider.ConsoleLimit), nil
 }

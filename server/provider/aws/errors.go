@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	smithy "github.com/aws/smithy-go"
@@ -131,7 +132,7 @@ func kindOfCode(code string, status int) provider.Kind {
 		return provider.Unknown
 	case strings.HasSuffix(code, ".NotFound"), strings.HasSuffix(code, ".Unknown"):
 		return provider.NotFound
-	case strings.HasSuffix(code, ".InUse"), strings.HasSuffix(code, ".Duplicate"), strings.HasSuffix(code, "InUse"):
+	case strings.HasSuffix(code, ".Duplicate"), strings.HasSuffix(code, "InUse"):
 		return provider.Unknown
 	case strings.HasPrefix(code, "Invalid"), strings.HasPrefix(code, "Malformed"):
 		return provider.Invalid
@@ -157,12 +158,7 @@ func codeOf(err error) (code string, status int) {
 // hasCode reports whether err is an answer of AWS with one of the codes.
 func hasCode(err error, codes ...string) bool {
 	got, _ := codeOf(err)
-	for _, code := range codes {
-		if got == code {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(codes, got)
 }
 
 // lacks reports whether err means that the server does not implement the action, as is possible with a foreign EC2. It logs each

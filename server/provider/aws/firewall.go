@@ -19,16 +19,17 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	if err != nil {
 		return err
 	}
-	if err := p.firewall.acquire(ctx); err != nil {
+	unlock, err := p.locks.Lock(ctx, "groups")
+	if err != nil {
 		return err
 	}
-	defer p.firewall.release()
+	defer unlock()
 	all, err := p.allGroups(ctx, n.id)
 	if err != nil {
 		return err
 	}
 	groups, parts, ids := firstOf(all), partsOf(all, f.Pool), map[string]string{}
-	for _, pool := range poolsOf(f) {
+	for _, pool := range f.Pools() {
 		group, ok := groups[pool]
 		if !ok {
 			labels := f.Labels
@@ -93,7 +94,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 		return nil, err
 	}
 	groups, ids := firstOf(all), map[string]string{}
-	for _, pool := range poolsOf(f) {
+	for _, pool := range f.Pools() {
 		group, ok := groups[pool]
 		ids[pool] = awssdk.ToString(group.GroupId)
 		if !ok {
@@ -138,17 +139,6 @@ func changes(f provider.Firewall, groups []types.SecurityGroup, ids map[string]s
 	return add, remove, nil
 }
 
-// poolsOf returns the pool of a firewall and those that its rules name, each once.
-func poolsOf(f provider.Firewall) []string {
-	pools := []string{f.Pool}
-	for _, r := range f.Rules {
-		if r.Pool != "" && !slices.Contains(pools, r.Pool) {
-			pools = append(pools, r.Pool)
-		}
-	}
-	return pools
-}
-
 // Firewalls implements provider.FirewallGroups.
 func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
 	all, err := p.allGroups(ctx, "")
@@ -165,10 +155,11 @@ func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
 
 // DeleteFirewall implements provider.FirewallGroups. A pool that was moved has a group in each of its networks.
 func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
-	if err := p.firewall.acquire(ctx); err != nil {
+	unlock, err := p.locks.Lock(ctx, "groups")
+	if err != nil {
 		return err
 	}
-	defer p.firewall.release()
+	defer unlock()
 	all, err := p.allGroups(ctx, "")
 	if err != nil {
 		return err

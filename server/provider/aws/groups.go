@@ -131,7 +131,7 @@ func (p *Provider) furtherGroups(ctx context.Context, vpc string, names []string
 	if len(names) == 0 {
 		return nil, nil
 	}
-	all, err := cached(ctx, &p.cache, "all groups "+vpc, soon, func(ctx context.Context) ([]types.SecurityGroup, error) {
+	all, err := provider.Cached(ctx, &p.cache, "all groups "+vpc, networkTTL, func() ([]types.SecurityGroup, error) {
 		api, err := p.api(ctx)
 		if err != nil {
 			return nil, err
@@ -206,11 +206,8 @@ func (p *Provider) authorize(ctx context.Context, group string, rules []rule) er
 		_, err := api.ec2.AuthorizeSecurityGroupIngress(ctx, &ec2.AuthorizeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
 		return err
 	}, "InvalidPermission.Duplicate")
-	if provider.KindOf(err) == provider.NotFound {
-		// A new group may not be visible everywhere yet.
-		return provider.Errorf(provider.Unknown, "%w", err)
-	}
-	return err
+	// A new group may not be visible everywhere yet.
+	return provider.Reclassify(err, provider.Unknown, provider.NotFound)
 }
 
 // revoke removes rules from a group, ignoring a missing rule or group.

@@ -40,7 +40,7 @@ func NewLimiter(callsPerSecond float64) *provider.Limiter {
 		"RunInstances": running, "TerminateInstances": ending, "ssm:GetParameter": parameter, "sts:AssumeRole": assuming,
 	}
 	for _, action := range []string{
-		"DescribeAddresses", "DescribeAvailabilityZones", "DescribeImages", "DescribeInstances", "DescribeInstanceStatus", "DescribeInstanceTypeOfferings",
+		"DescribeAddresses", "DescribeImages", "DescribeInstances", "DescribeInstanceStatus", "DescribeInstanceTypeOfferings",
 		"DescribeInstanceTypes", "DescribeKeyPairs", "DescribeNetworkInterfaces", "DescribePlacementGroups", "DescribeRegions",
 		"DescribeSecurityGroups", "DescribeSpotInstanceRequests", "DescribeSubnets", "DescribeVolumes", "DescribeVpcs", "GetConsoleOutput",
 	} {
@@ -52,11 +52,7 @@ func NewLimiter(callsPerSecond float64) *provider.Limiter {
 	} {
 		classes[action] = mutating
 	}
-	all := provider.Bucket{}
-	if callsPerSecond > 0 {
-		all = provider.Bucket{Size: int(math.Ceil(callsPerSecond)), Rate: callsPerSecond}
-	}
-	return provider.NewLimiter(all, classes)
+	return provider.NewLimiter(provider.Bucket{Size: int(math.Ceil(callsPerSecond)), Rate: callsPerSecond}, classes)
 }
 
 // limit adds the step that waits for the Limiter to every operation of a client. It comes before the signature, which is

@@ -15,18 +15,7 @@ import (
 
 // List implements provider.Provider: one paginated list for all pools. It is yielded when it is complete.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	return func(yield func(provider.Instance, error) bool) {
-		all, err := p.list(ctx)
-		if err != nil {
-			yield(provider.Instance{}, err)
-			return
-		}
-		for _, i := range all {
-			if !yield(i, nil) {
-				return
-			}
-		}
-	}
+	return provider.ListAll(func() ([]provider.Instance, error) { return p.list(ctx) })
 }
 
 func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {

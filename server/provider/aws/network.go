@@ -79,7 +79,7 @@ func within(cidr string, n network) error {
 func (p *Provider) findNetwork(ctx context.Context, n *provisionrv1.Network) (network, error) {
 	spec := n.GetSpec()
 	key := "network " + spec.GetId() + " " + strings.Join(spec.GetSubnets(), " ")
-	return cached(ctx, &p.cache, key, soon, func(ctx context.Context) (network, error) {
+	return provider.Cached(ctx, &p.cache, key, networkTTL, func() (network, error) {
 		vpc, err := p.findVPC(ctx, spec.GetId())
 		if err != nil {
 			return network{}, err
@@ -245,10 +245,6 @@ func compare(a, b bool) int {
 
 // unknownName returns the Invalid error for a name that does not exist, with suggestions.
 func unknownName(what, name string, known []string) error {
-	const most = 3
 	known = slices.DeleteFunc(slices.Clone(known), func(k string) bool { return strings.HasPrefix(k, byTag) != strings.HasPrefix(name, byTag) })
-	if near := provider.Nearest(name, known, most); len(near) > 0 {
-		return provider.Errorf(provider.Invalid, "there is no %s %q; nearest: %s", what, name, strings.Join(near, ", "))
-	}
-	return provider.Errorf(provider.Invalid, "there is no %s %q", what, name)
+	return provider.Errorf(provider.Invalid, "there is no %s %q%s", what, name, provider.Suggest(name, known))
 }

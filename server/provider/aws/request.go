@@ -29,16 +29,15 @@ func token(r *provisionrv1.LaunchRequest) string {
 // runInput is the request for a machine. It is a pure function: a repeated launch must send the same bytes. Errors are
 // Invalid.
 func runInput(r *provisionrv1.LaunchRequest, userData []byte) (*ec2.RunInstancesInput, error) {
+	if err := (provider.LaunchRequest{Request: r, UserData: userData}).Check(userDataLimit); err != nil {
+		return nil, err
+	}
 	choice, placement := r.GetChoice(), r.GetPlacement()
 	tags := machineTags(r)
 	refuse := func(format string, args ...any) (*ec2.RunInstancesInput, error) {
 		return nil, provider.Errorf(provider.Invalid, "cannot launch machine "+r.GetMachineId()+": "+format, args...)
 	}
 	switch {
-	case r.GetMachineId() == "":
-		return refuse("the request names no machine")
-	case len(userData) > userDataLimit:
-		return refuse("user-data has %d bytes, more than %d", len(userData), userDataLimit)
 	case choice.GetImage() == "" || choice.GetType() == "":
 		return refuse("the request has no choice of image and type")
 	case len(tags) >= tagLimit:
@@ -149,11 +148,6 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 	choice, h := r.GetChoice(), r.GetHardware()
 	if err := checkDisks(h); err != nil {
 		return nil, err
-	}
-	for _, n := range r.GetKeptDisks() {
-		if n < 1 || int(n) > len(h.GetDisks()) {
-			return nil, fmt.Errorf("the request has no disk %d to keep", n)
-		}
 	}
 	var all []types.BlockDeviceMapping
 	if device := choice.GetRootDevice(); device != "" {

@@ -45,11 +45,8 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 		return nil, err
 	}
 	img, err := p.findImage(ctx, wish.GetOs(), wish.GetImage(), goarch)
-	if provider.KindOf(err) == provider.NotFound { // image.parameter does not exist
-		return nil, provider.Errorf(provider.Invalid, "%w", err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, provider.InvalidIfMissing(err)
 	}
 	root := max(hardware.GetDiskGib(), hardware.GetRootDisk().GetSizeGib(), img.rootGiB)
 	if api, err := p.api(ctx); err != nil {
@@ -120,7 +117,7 @@ func choicesOf(base *provisionrv1.Choice, all []machineType, places []place, off
 	if wish.GetSpot().GetFallback() {
 		limit /= 2
 	}
-	add := func(spot bool) {
+	for _, spot := range provider.SpotOrder(wish) {
 		first := len(choices)
 		for _, t := range all {
 			if spot && !t.spot || !spot && !t.demand || wish.GetPlacement().GetIpv6() && !t.ipv6 {
@@ -141,12 +138,6 @@ func choicesOf(base *provisionrv1.Choice, all []machineType, places []place, off
 				choices = append(choices, c)
 			}
 		}
-	}
-	if wish.GetSpot() != nil {
-		add(true)
-	}
-	if wish.GetSpot() == nil || wish.GetSpot().GetFallback() {
-		add(false)
 	}
 	return choices
 }
@@ -234,7 +225,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 	if err != nil {
 		return nil, err
 	}
-	settle := func(what string, err error) error {
+	warnUnlessInvalid := func(what string, err error) error {
 		if err == nil || provider.KindOf(err) == provider.Invalid || ctx.Err() != nil {
 			return err
 		}
@@ -242,7 +233,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 		return nil
 	}
 	if name := placement.GetKeyPair(); name != "" {
-		_, err := cached(ctx, &p.cache, "key "+name, often, func(ctx context.Context) (bool, error) {
+		_, err := provider.Cached(ctx, &p.cache, "key "+name, imageTTL, func() (bool, error) {
 			out, err := api.ec2.DescribeKeyPairs(ctx, &ec2.DescribeKeyPairsInput{})
 			if p.lacks(ctx, err, "key pairs are not checked") {
 				return true, nil
@@ -259,12 +250,12 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 			}
 			return true, nil
 		})
-		if err := settle("key pair "+name, err); err != nil {
+		if err := warnUnlessInvalid("key pair "+name, err); err != nil {
 			return nil, err
 		}
 	}
 	if name := placement.GetGroup(); name != "" {
-		_, err := cached(ctx, &p.cache, fmt.Sprintf("placement %s %t", name, placement.GetSpread()), often, func(ctx context.Context) (bool, error) {
+		_, err := provider.Cached(ctx, &p.cache, fmt.Sprintf("placement %s %t", name, placement.GetSpread()), imageTTL, func() (bool, error) {
 			out, err := api.ec2.DescribePlacementGroups(ctx, &ec2.DescribePlacementGroupsInput{})
 			if p.lacks(ctx, err, "placement groups are not checked") {
 				return true, nil
@@ -288,7 +279,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 			}
 			return true, nil
 		})
-		if err := settle("placement group "+name, err); err != nil {
+		if err := warnUnlessInvalid("placement group "+name, err); err != nil {
 			return nil, err
 		}
 	}
@@ -298,7 +289,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 // checkRegion checks that the region exists and that the account may use it.
 func (p *Provider) checkRegion(ctx context.Context) error {
 	region := p.config.Spec.GetRegion()
-	_, err := cached(ctx, &p.cache, "region", slowly, func(ctx context.Context) (bool, error) {
+	_, err := provider.Cached(ctx, &p.cache, "region", catalogTTL, func() (bool, error) {
 		api, err := p.api(ctx)
 		if err != nil {
 			return false, err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -44,7 +43,7 @@ func (p *Provider) findImage(ctx context.Context, os *provisionrv1.OperatingSyst
 		return image{}, provider.Errorf(provider.Invalid, "provider aws chooses images by id, by name and owner or by parameter, not by family or url")
 	}
 	key := strings.Join([]string{"image", os.GetDistribution(), os.GetRelease(), goarch, w.GetId(), w.GetParameter(), w.GetOwner(), w.GetName()}, "\x00")
-	return cached(ctx, &p.cache, key, often, func(ctx context.Context) (image, error) {
+	return provider.Cached(ctx, &p.cache, key, imageTTL, func() (image, error) {
 		switch {
 		case w.GetId() != "":
 			return p.imageByID(ctx, w.GetId(), goarch)
@@ -163,10 +162,7 @@ func (p *Provider) newestImage(ctx context.Context, owner, name, goarch string) 
 	if name != "" {
 		in.Filters = append(in.Filters, filter("name", strings.NewReplacer(`\`, `\\`, "?", `\?`).Replace(name)))
 	}
-	matches, err := regexp.Compile("^" + strings.ReplaceAll(regexp.QuoteMeta(cmp.Or(name, "*")), `\*`, ".*") + "$")
-	if err != nil {
-		return image{}, provider.Errorf(provider.Invalid, "%q is not a valid image name", name)
-	}
+	matches := provider.Glob(cmp.Or(name, "*"))
 	switch {
 	case owner == anyOwner:
 	case owner != "":

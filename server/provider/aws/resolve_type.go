@@ -130,7 +130,7 @@ func leastTypes(all []machineType, h *provisionrv1.Hardware, goarch string, spot
 
 // types returns all types of the region, by name.
 func (p *Provider) types(ctx context.Context) ([]machineType, error) {
-	return cached(ctx, &p.cache, "types", slowly, func(ctx context.Context) ([]machineType, error) {
+	return provider.Cached(ctx, &p.cache, "types", catalogTTL, func() ([]machineType, error) {
 		api, err := p.api(ctx)
 		if err != nil {
 			return nil, err
@@ -185,7 +185,7 @@ func has[T comparable](all []T, value T) bool { return len(all) == 0 || slices.C
 
 // offerings returns the types offered in each zone, or nil if the server does not report them.
 func (p *Provider) offerings(ctx context.Context) (map[string]map[string]bool, error) {
-	return cached(ctx, &p.cache, "offerings", slowly, func(ctx context.Context) (map[string]map[string]bool, error) {
+	return provider.Cached(ctx, &p.cache, "offerings", catalogTTL, func() (map[string]map[string]bool, error) {
 		api, err := p.api(ctx)
 		if err != nil {
 			return nil, err

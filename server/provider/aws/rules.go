@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
@@ -195,8 +196,7 @@ func (r rule) describe(pools map[string]string) string {
 		return out.String()
 	}
 	out.Pool = "?"
-	text := out.String()
-	return text[:len(text)-len("pool ?")] + source
+	return strings.TrimSuffix(out.String(), "pool ?") + source
 }
 
 // inverted swaps keys and values.

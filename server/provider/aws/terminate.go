@@ -89,13 +89,9 @@ func (p *Provider) terminate(ctx context.Context, machineID string, ids []string
 		return err
 	}
 	_, err = api.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: ids})
-	err = p.classify(ctx, "terminate machine "+machineID, err)
-	if provider.KindOf(err) == provider.NotFound {
-		// EC2 does not see one of the ids, and so has terminated none of them.
-		return provider.Errorf(provider.Unknown, "%w", err)
-	}
 	if err != nil {
-		return err
+		// NotFound means that EC2 does not see one of the ids, and so has terminated none of them.
+		return provider.Reclassify(p.classify(ctx, "terminate machine "+machineID, err), provider.Unknown, provider.NotFound)
 	}
 	for _, id := range ids {
 		p.recent.ended(id)

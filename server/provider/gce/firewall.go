@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -28,12 +29,9 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	}
 	p.used.Store(home, true)
 	c := p.difference(f, all)
-	for _, r := range f.Rules {
-		if r.Pool == "" || r.Pool == f.Pool || slices.ContainsFunc(c.insert, func(x *compute.Firewall) bool { return x.Name == p.denials(r.Pool, link)[0].Name }) {
-			continue
-		}
-		if len(p.groupOf(r.Pool, all)) == 0 {
-			c.insert = append(c.insert, p.denials(r.Pool, link)...)
+	for _, source := range f.Pools()[1:] {
+		if len(p.groupOf(source, all)) == 0 {
+			c.insert = append(c.insert, p.denials(source, link)...)
 		}
 	}
 	return p.apply(ctx, api, home, c)
@@ -46,10 +44,9 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 		return nil, err
 	}
 	pools := p.poolsByTag(all)
-	for _, r := range f.Rules {
-		pools[tag(p.cluster, cmp.Or(r.Pool, f.Pool))] = cmp.Or(r.Pool, f.Pool)
+	for _, pool := range f.Pools() {
+		pools[tag(p.cluster, pool)] = pool
 	}
-	pools[tag(p.cluster, f.Pool)] = f.Pool
 	var has []provider.FirewallRule
 	for _, x := range p.groupOf(f.Pool, all) {
 		has = append(has, rulesOf(x, pools)...)
@@ -149,7 +146,7 @@ func (p *Provider) homes(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	host, err := cached(&p.cache, "host project", func() (string, error) {
+	host, err := provider.Cached(ctx, &p.cache, "host project", cacheTTL, func() (string, error) {
 		found, err := api.Projects.GetXpnHost(p.project).Context(ctx).Do()
 		if p.lacks(ctx, err, "host projects of shared networks are not asked for") {
 			return "", nil
@@ -186,17 +183,14 @@ func (p *Provider) firewalls(ctx context.Context, home string) (*compute.Service
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := collect(func(token string) ([]*compute.Firewall, string, error) {
-		page, err := api.Firewalls.List(home).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-		if err != nil {
-			return nil, "", err
+	var incomplete error
+	all, err := collect(ctx, api.Firewalls.List(home).MaxResults(listPage).Pages, func(page *compute.FirewallList) []*compute.Firewall {
+		if page.Warning != nil && incomplete == nil {
+			incomplete = p.complete("firewall rules", nil, page.Warning.Code)
 		}
-		if w := page.Warning; w != nil && w.Code != "NO_RESULTS_ON_PAGE" {
-			return nil, "", provider.Errorf(provider.Unknown, "gce: the list of firewall rules is not complete: %s", w.Code)
-		}
-		return page.Items, page.NextPageToken, nil
+		return page.Items
 	})
-	return api, all, p.unlisted(p.shared(home, p.failed("list firewall rules", err)))
+	return api, all, inconclusive(p.shared(home, p.failed("list firewall rules", cmp.Or(err, incomplete))))
 }
 
 // shared explains the permissions that a shared network requires in its host project.
@@ -234,10 +228,7 @@ func (p *Provider) difference(f provider.Firewall, all []*compute.Firewall) chan
 		}
 		delete(has, wanted.Name)
 	}
-	for name := range has {
-		c.remove = append(c.remove, name)
-	}
-	slices.Sort(c.remove)
+	c.remove = slices.Sorted(maps.Keys(has))
 	return c
 }
 
@@ -259,7 +250,7 @@ func (p *Provider) apply(ctx context.Context, api *compute.Service, home string,
 			failed = append(failed, p.takeOver(ctx, api, home, wanted))
 		case absent(err, name) && wanted == nil:
 		default:
-			failed = append(failed, p.unmade(p.shared(home, p.failed(verb, err))))
+			failed = append(failed, provider.InvalidIfMissing(p.shared(home, p.failed(verb, err))))
 		}
 	}
 	for _, x := range c.insert {
@@ -282,7 +273,7 @@ func (p *Provider) apply(ctx context.Context, api *compute.Service, home string,
 		case alreadyExists(o) && a.wanted != nil:
 			failed = append(failed, p.takeOver(ctx, api, home, a.wanted))
 		default:
-			failed = append(failed, p.unmade(opFailed(a.verb, o)))
+			failed = append(failed, provider.InvalidIfMissing(opFailed(a.verb, o)))
 		}
 	}
 	return worst(failed)
@@ -313,7 +304,7 @@ func (p *Provider) takeOver(ctx context.Context, api *compute.Service, home stri
 	verb := "patch firewall rule " + wanted.Name
 	x, err := api.Firewalls.Get(home, wanted.Name).Context(ctx).Do()
 	if err != nil {
-		return p.unlisted(p.failed(verb, err))
+		return inconclusive(p.failed(verb, err))
 	}
 	if same(x, wanted) {
 		return nil
@@ -323,17 +314,9 @@ func (p *Provider) takeOver(ctx context.Context, api *compute.Service, home stri
 	}
 	o, err := p.patch(ctx, api, home, wanted)
 	if err != nil {
-		return p.unmade(p.failed(verb, err))
+		return provider.InvalidIfMissing(p.failed(verb, err))
 	}
-	return p.unmade(p.finish(ctx, api, verb, "", o))
-}
-
-// unmade: what a rule names and is missing, as its network, makes it invalid.
-func (p *Provider) unmade(err error) error {
-	if provider.KindOf(err) == provider.NotFound {
-		return &provider.Error{Kind: provider.Invalid, Message: err.Error(), Err: err}
-	}
-	return err
+	return provider.InvalidIfMissing(p.finish(ctx, api, verb, "", o))
 }
 
 // worst joins errors. The kind is Unknown if any of them is, otherwise that of the first.

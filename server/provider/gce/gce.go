@@ -27,6 +27,8 @@ const (
 	// (https://cloud.google.com/compute/docs/api-rate-limits, default quotas), which is 25 a second. The rest is left for other
 	// clients.
 	callsPerSecond = 20
+	// cacheTTL is how long zones, machine types, disk types and images are cached.
+	cacheTTL = 10 * time.Minute
 	// sweepEvery is how often disks without an instance are looked for.
 	sweepEvery = 5 * time.Minute
 )
@@ -61,7 +63,7 @@ type Provider struct {
 	connect sync.Mutex
 	service *compute.Service // nil until the first call
 
-	cache     cache
+	cache     provider.Cache
 	leftovers leftovers
 	lacking   sync.Map // fallback warnings already logged
 	used      sync.Map // projects whose firewall rules were changed

@@ -21,7 +21,7 @@ func (p *Provider) image(ctx context.Context, api *compute.Service, w *provision
 		return nil, provider.Errorf(provider.Invalid, "gce: images are chosen by id, by family or by name")
 	}
 	key := "image " + strings.Join([]string{i.GetId(), i.GetOwner(), i.GetFamily(), i.GetName(), w.GetOs().GetDistribution(), w.GetOs().GetRelease(), architecture}, " ")
-	found, err := cached(&p.cache, key, func() (*compute.Image, error) {
+	found, err := provider.Cached(ctx, &p.cache, key, cacheTTL, func() (*compute.Image, error) {
 		switch {
 		case i.GetId() != "":
 			project, name := cmp.Or(i.GetOwner(), p.project), i.GetId()
@@ -131,22 +131,15 @@ func (p *Provider) imageOr(ctx context.Context, api *compute.Service, what, proj
 }
 
 func (p *Provider) images(ctx context.Context, api *compute.Service, project, filter string) ([]*compute.Image, error) {
-	return collect(func(token string) ([]*compute.Image, string, error) {
-		page, err := api.Images.List(project).Filter(filter).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Items, page.NextPageToken, nil
+	return collect(ctx, api.Images.List(project).Filter(filter).MaxResults(listPage).Pages, func(page *compute.ImageList) []*compute.Image {
+		return page.Items
 	})
 }
 
 // imageNamed is the newest image whose name matches and that is not deprecated.
 func (p *Provider) imageNamed(ctx context.Context, api *compute.Service, project, pattern, architecture string) (*compute.Image, error) {
 	expression := strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
-	matches, err := regexp.Compile("^(?:" + expression + ")$")
-	if err != nil {
-		return nil, provider.Errorf(provider.Invalid, "gce: %q is not a valid image name", pattern)
-	}
+	matches := provider.Glob(pattern)
 	// The filter only reduces the number of pages; names are matched again here.
 	all, err := p.images(ctx, api, project, "name eq '"+expression+"'")
 	if err != nil {

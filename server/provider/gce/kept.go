@@ -72,7 +72,7 @@ func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisi
 		zone, verb := base(listed.Zone), "look at disk "+listed.Name
 		d, err := api.Disks.Get(p.project, zone, listed.Name).Context(ctx).Do() // lists lag
 		if err != nil {
-			return nil, p.unlisted(p.failed(verb, err))
+			return nil, inconclusive(p.failed(verb, err))
 		}
 		found[n] = "zones/" + zone + "/disks/" + d.Name
 		if by := holder(d); by != "" && by != instanceName(r.GetMachineId()) {
@@ -84,10 +84,10 @@ func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisi
 			verb = "grow disk " + d.Name
 			o, err := api.Disks.Resize(p.project, zone, d.Name, &compute.DisksResizeRequest{SizeGb: want}).Context(ctx).Do()
 			if err != nil {
-				return nil, p.unlisted(p.failed(verb, err))
+				return nil, inconclusive(p.failed(verb, err))
 			}
 			if err := p.finish(ctx, api, verb, zone, o); err != nil {
-				return nil, p.unlisted(err)
+				return nil, inconclusive(err)
 			}
 		}
 		if zone != r.GetChoice().GetZone() {
@@ -162,18 +162,24 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	case absent(err, name):
 		return nil
 	case err != nil:
-		return p.unlisted(p.failed(verb, err))
+		return inconclusive(p.failed(verb, err))
 	case d.Labels[clusterLabel] != p.cluster || d.Labels[keptLabel] == "":
 		return provider.Errorf(provider.Invalid, "gce: disk %s is not one that this cluster keeps", id)
 	case holder(d) != "":
 		return provider.Errorf(provider.Held, "gce: disk %s is attached to instance %s", id, holder(d))
 	}
+	return p.deleteDisk(ctx, api, zone, name)
+}
+
+// deleteDisk deletes a disk and waits for the operation. Deleting an absent disk succeeds.
+func (p *Provider) deleteDisk(ctx context.Context, api *compute.Service, zone, name string) error {
+	verb := "delete disk " + name
 	o, err := api.Disks.Delete(p.project, zone, name).Context(ctx).Do()
 	if absent(err, name) {
 		return nil
 	}
 	if err != nil {
-		return p.unlisted(p.failed(verb, err))
+		return inconclusive(p.failed(verb, err))
 	}
-	return p.unlisted(p.finish(ctx, api, verb, zone, o))
+	return inconclusive(p.finish(ctx, api, verb, zone, o))
 }

@@ -65,7 +65,7 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 		}
 		err = opFailed(verb, o)
 	} else if !conflict(err) {
-		return provider.Instance{}, p.uninserted(verb, err)
+		return provider.Instance{}, provider.InvalidIfMissing(p.failed(verb, err))
 	}
 	found, findErr := p.find(ctx, api, zone, name)
 	switch {
@@ -90,19 +90,10 @@ func alreadyExists(o *compute.Operation) bool {
 	return o != nil && o.Error != nil && len(o.Error.Errors) > 0 && o.Error.Errors[0].Code == "RESOURCE_ALREADY_EXISTS"
 }
 
-// uninserted is an insert that was refused at once. What it names and is missing makes it invalid.
-func (p *Provider) uninserted(verb string, err error) error {
-	err = p.failed(verb, err)
-	if provider.KindOf(err) == provider.NotFound {
-		return &provider.Error{Kind: provider.Invalid, Message: err.Error(), Err: err}
-	}
-	return err
-}
-
 func (p *Provider) checkLaunch(request provider.LaunchRequest) error {
 	r, c := request.Request, request.Request.GetChoice()
 	switch {
-	case r.GetMachineId() == "" || labelValue(r.GetMachineId()) != r.GetMachineId():
+	case labelValue(r.GetMachineId()) != r.GetMachineId():
 		return provider.Errorf(provider.Invalid, "gce: machine id %q cannot be a label's value", r.GetMachineId())
 	case r.GetClusterId() != p.cluster:
 		return provider.Errorf(provider.Invalid, "gce: machine %s is of cluster %q", r.GetMachineId(), r.GetClusterId())
@@ -110,14 +101,10 @@ func (p *Provider) checkLaunch(request provider.LaunchRequest) error {
 		return provider.Errorf(provider.Invalid, "gce: machine %s has no choice of zone, type and image", r.GetMachineId())
 	case !p.inRegion(c.GetZone()):
 		return provider.Errorf(provider.Invalid, "gce: zone %s is not of region %s", c.GetZone(), p.region)
-	case slices.ContainsFunc(r.GetKeptDisks(), func(n uint32) bool { return n < 1 || int(n) > len(r.GetHardware().GetDisks()) }):
-		return provider.Errorf(provider.Invalid, "gce: machine %s is asked to keep a disk that it does not have", r.GetMachineId())
-	case len(request.UserData) > userDataLimit:
-		return provider.Errorf(provider.Invalid, "gce: user-data has %d bytes, more than %d", len(request.UserData), userDataLimit)
 	case !utf8.Valid(request.UserData):
 		return provider.Errorf(provider.Invalid, "gce: user-data is not UTF-8 text, as a metadata value must be")
 	}
-	return nil
+	return request.Check(userDataLimit)
 }
 
 // instanceFor returns the body of the insert request. It is a pure function of its arguments.
@@ -230,7 +217,7 @@ func (p *Provider) find(ctx context.Context, api *compute.Service, zone, name st
 	case absent(err, name):
 		return nil, nil
 	case err != nil:
-		return nil, p.unlisted(p.failed("look for instance "+name, err))
+		return nil, inconclusive(p.failed("look for instance "+name, err))
 	}
 	i.Zone = cmp.Or(i.Zone, zone)
 	return i, nil

@@ -226,12 +226,9 @@ func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter str
 	return found, nil
 }
 
-// unlisted turns NotFound and Invalid into Unknown, because a failed call does not prove that a resource is absent.
-func (p *Provider) unlisted(err error) error {
-	if kind := provider.KindOf(err); kind == provider.NotFound || kind == provider.Invalid {
-		return &provider.Error{Kind: provider.Unknown, Message: err.Error(), Err: err}
-	}
-	return err
+// inconclusive turns NotFound and Invalid into Unknown, because a failed call does not prove that a resource is absent.
+func inconclusive(err error) error {
+	return provider.Reclassify(err, provider.Unknown, provider.NotFound, provider.Invalid)
 }
 
 // inRegion reports whether a zone, such as europe-west3-a, is in the provider's region.

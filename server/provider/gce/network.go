@@ -60,10 +60,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 
 // network looks up a network and its subnetworks in the region.
 func (p *Provider) network(ctx context.Context, api *compute.Service, spec *provisionrv1.NetworkSpec) (*network, error) {
-	project, name := p.project, spec.GetId()
-	if name == "" {
-		name = defaultNetwork
-	}
+	project, name := p.project, cmp.Or(spec.GetId(), defaultNetwork)
 	if slices.ContainsFunc(append([]string{name}, spec.GetSubnets()...), func(n string) bool { return strings.HasPrefix(n, "tag:") }) {
 		return nil, provider.Errorf(provider.Invalid, "gce: networks are not found by tags: give the names of the network and its subnetworks")
 	}
@@ -73,24 +70,16 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 	}
 	found, err := api.Networks.Get(project, name).Context(ctx).Do()
 	if absent(err, name) {
-		names, listErr := collect(func(token string) ([]string, string, error) {
-			page, err := api.Networks.List(project).PageToken(token).Context(ctx).Do()
-			if err != nil {
-				return nil, "", err
-			}
-			return namesOf(page.Items, func(n *compute.Network) string { return n.Name }), page.NextPageToken, nil
+		names, listErr := collect(ctx, api.Networks.List(project).Pages, func(page *compute.NetworkList) []string {
+			return namesOf(page.Items, func(n *compute.Network) string { return n.Name })
 		})
 		return nil, p.unlike("network", name, "project "+project, names, listErr)
 	}
 	if err != nil {
 		return nil, p.failed("look for network "+name, err)
 	}
-	all, err := collect(func(token string) ([]*compute.Subnetwork, string, error) {
-		page, err := api.Subnetworks.List(project, p.region).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Items, page.NextPageToken, nil
+	all, err := collect(ctx, api.Subnetworks.List(project, p.region).MaxResults(listPage).Pages, func(page *compute.SubnetworkList) []*compute.Subnetwork {
+		return page.Items
 	})
 	if err != nil {
 		return nil, p.failed("list the subnetworks of "+p.region, err)
@@ -153,31 +142,24 @@ func (p *Provider) unlike(what, name, where string, names []string, err error) e
 	if err != nil {
 		return p.failed("list what is like "+what+" "+name, err)
 	}
-	nearest := provider.Nearest(base(name), names, 3)
-	if len(nearest) == 0 {
-		return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s", what, name, where)
-	}
-	return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s; nearest: %s", what, name, where, strings.Join(nearest, ", "))
+	return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s%s", what, name, where, provider.Suggest(base(name), names))
 }
 
 // maxPages bounds a list at 100,000 items.
 const maxPages = 200
 
-// collect reads all pages of a list.
-func collect[T any](page func(token string) ([]T, string, error)) ([]T, error) {
+// collect returns the items of all pages. pages is the Pages method of a list call.
+func collect[P, T any](ctx context.Context, pages func(context.Context, func(P) error) error, items func(P) []T) ([]T, error) {
 	var all []T
-	token := ""
-	for range maxPages {
-		items, next, err := page(token)
-		if err != nil {
-			return nil, err
+	n := 0
+	err := pages(ctx, func(page P) error {
+		if n++; n > maxPages {
+			return provider.Errorf(provider.Unknown, "gce: a list has more than %d pages", maxPages)
 		}
-		if all = append(all, items...); next == "" {
-			return all, nil
-		}
-		token = next
-	}
-	return nil, provider.Errorf(provider.Unknown, "gce: a list has more than %d pages", maxPages)
+		all = append(all, items(page)...)
+		return nil
+	})
+	return all, err
 }
 
 func namesOf[T any](all []T, name func(T) string) []string {

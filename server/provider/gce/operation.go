@@ -40,35 +40,17 @@ func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone st
 			}
 		}
 		if err != nil {
-			err = p.failed(verb, err)
 			// An operation that cannot be read, or has expired, may still have taken effect.
-			if kind := provider.KindOf(err); kind != provider.RateLimited && kind != provider.Unauthorized {
-				err = &provider.Error{Kind: provider.Unknown, Message: err.Error(), Err: err}
-			}
-			return nil, err
+			return nil, provider.Uncertain(p.failed(verb, err))
 		}
 		if o.Status == "DONE" {
 			break
 		}
-		if err := rest(ctx, pause-time.Since(asked)); err != nil {
+		if err := provider.Sleep(ctx, pause-time.Since(asked)); err != nil {
 			return nil, provider.Errorf(provider.Unknown, "gce: cannot %s: waiting for operation %s: %w", verb, o.Name, err)
 		}
 	}
 	return o, nil
-}
-
-func rest(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // finish waits for an operation that must succeed.

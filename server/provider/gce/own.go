@@ -15,12 +15,8 @@ import (
 // reserved returns the region's public addresses that the project has reserved
 // (https://cloud.google.com/compute/docs/ip-addresses/configure-static-external-ip-address).
 func (p *Provider) reserved(ctx context.Context, api *compute.Service) ([]*compute.Address, error) {
-	all, err := collect(func(token string) ([]*compute.Address, string, error) {
-		page, err := api.Addresses.List(p.project, p.region).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Items, page.NextPageToken, nil
+	all, err := collect(ctx, api.Addresses.List(p.project, p.region).MaxResults(listPage).Pages, func(page *compute.AddressList) []*compute.Address {
+		return page.Items
 	})
 	return slices.DeleteFunc(all, func(a *compute.Address) bool { return a.AddressType == "INTERNAL" }), p.failed("list addresses", err)
 }
@@ -74,7 +70,7 @@ func (p *Provider) free(ctx context.Context, api *compute.Service, r *provisionr
 	}
 	all, err := p.reserved(ctx, api)
 	if err != nil {
-		return p.unlisted(err)
+		return inconclusive(err)
 	}
 	for _, a := range all {
 		if a.Address == r.GetPublicAddress() && len(a.Users) > 0 && base(a.Users[0]) != instanceName(r.GetMachineId()) {

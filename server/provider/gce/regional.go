@@ -41,7 +41,7 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 					err = p.complete(what, of.unreachables, of.warning)
 				}
 				if err != nil {
-					yield(inScope[T]{}, p.unlisted(p.failed("list "+what, err)))
+					yield(inScope[T]{}, inconclusive(p.failed("list "+what, err)))
 					return false
 				}
 				slices.SortFunc(of.scopes, func(a, b inScope[T]) int { return cmp.Compare(a.zone, b.zone) })
@@ -77,7 +77,7 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 			err = provider.Errorf(provider.Unknown, "gce: cannot list %s: region %s has no zones", what, p.region)
 		}
 		if err != nil {
-			yield(inScope[T]{}, p.unlisted(err))
+			yield(inScope[T]{}, inconclusive(err))
 			return
 		}
 		for _, zone := range zones {

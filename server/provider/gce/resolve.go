@@ -63,7 +63,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 		offer.Warnings = append(offer.Warnings, "Google has no maximum price for spot instances: max_price is ignored")
 	}
 	var all []candidate
-	for _, spot := range markets(w) {
+	for _, spot := range provider.SpotOrder(w) {
 		for _, subnet := range subnetsOf(network, w) {
 			for _, t := range types {
 				all = append(all, candidate{t.MachineType, p.choice(w, image, network, subnet, t, policy, spot)})
@@ -86,17 +86,6 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 type candidate struct {
 	machineType *compute.MachineType
 	choice      *provisionrv1.Choice
-}
-
-// markets to try, in order: true is spot.
-func markets(w *provisionrv1.Wish) []bool {
-	switch {
-	case w.GetSpot() == nil:
-		return []bool{false}
-	case w.GetSpot().GetFallback():
-		return []bool{true, false}
-	}
-	return []bool{true}
 }
 
 // subnetsOf returns the usable subnetworks: those with IPv6 if requested, and with IPv4 if a public address is. A legacy network
@@ -169,12 +158,8 @@ func (p *Provider) place(ctx context.Context, api *compute.Service, w *provision
 func (p *Provider) regionOf(ctx context.Context, api *compute.Service) (*compute.Region, error) {
 	region, err := api.Regions.Get(p.project, p.region).Context(ctx).Do()
 	if absent(err, p.region) {
-		names, listErr := collect(func(token string) ([]string, string, error) {
-			page, err := api.Regions.List(p.project).PageToken(token).Context(ctx).Do()
-			if err != nil {
-				return nil, "", err
-			}
-			return namesOf(page.Items, func(r *compute.Region) string { return r.Name }), page.NextPageToken, nil
+		names, listErr := collect(ctx, api.Regions.List(p.project).Pages, func(page *compute.RegionList) []string {
+			return namesOf(page.Items, func(r *compute.Region) string { return r.Name })
 		})
 		return nil, p.unlike("region", p.region, "project "+p.project, names, listErr)
 	}
@@ -186,7 +171,7 @@ func (p *Provider) regionOf(ctx context.Context, api *compute.Service) (*compute
 
 // zones of the region.
 func (p *Provider) zones(ctx context.Context, api *compute.Service) ([]string, error) {
-	return cached(&p.cache, "zones", func() ([]string, error) {
+	return provider.Cached(ctx, &p.cache, "zones", cacheTTL, func() ([]string, error) {
 		region, err := p.regionOf(ctx, api)
 		if err != nil {
 			return nil, err
@@ -200,12 +185,8 @@ func (p *Provider) zonesOf(ctx context.Context, api *compute.Service, region *co
 	if len(region.Zones) > 0 {
 		return namesOf(region.Zones, base), nil
 	}
-	zones, err := collect(func(token string) ([]*compute.Zone, string, error) {
-		page, err := api.Zones.List(p.project).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Items, page.NextPageToken, nil
+	zones, err := collect(ctx, api.Zones.List(p.project).MaxResults(listPage).Pages, func(page *compute.ZoneList) []*compute.Zone {
+		return page.Items
 	})
 	names := slices.DeleteFunc(namesOf(zones, func(z *compute.Zone) string { return z.Name }), func(name string) bool { return !p.inRegion(name) })
 	slices.Sort(names)
@@ -224,13 +205,9 @@ func (p *Provider) checkDisks(ctx context.Context, api *compute.Service, w *prov
 		if d.GetType() == "" {
 			continue
 		}
-		known, err := cached(&p.cache, "disk types "+zone, func() ([]string, error) {
-			names, err := collect(func(token string) ([]string, string, error) {
-				page, err := api.DiskTypes.List(p.project, zone).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-				if err != nil {
-					return nil, "", err
-				}
-				return namesOf(page.Items, func(t *compute.DiskType) string { return t.Name }), page.NextPageToken, nil
+		known, err := provider.Cached(ctx, &p.cache, "disk types "+zone, cacheTTL, func() ([]string, error) {
+			names, err := collect(ctx, api.DiskTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.DiskTypeList) []string {
+				return namesOf(page.Items, func(t *compute.DiskType) string { return t.Name })
 			})
 			if p.lacks(ctx, err, "disk types are not checked") {
 				return nil, nil
@@ -255,12 +232,8 @@ func (p *Provider) policy(ctx context.Context, api *compute.Service, group strin
 	name := base(strings.TrimSuffix(group, "/"))
 	found, err := api.ResourcePolicies.Get(p.project, p.region, name).Context(ctx).Do()
 	if absent(err, name) {
-		names, listErr := collect(func(token string) ([]string, string, error) {
-			page, err := api.ResourcePolicies.List(p.project, p.region).PageToken(token).Context(ctx).Do()
-			if err != nil {
-				return nil, "", err
-			}
-			return namesOf(page.Items, func(r *compute.ResourcePolicy) string { return r.Name }), page.NextPageToken, nil
+		names, listErr := collect(ctx, api.ResourcePolicies.List(p.project, p.region).Pages, func(page *compute.ResourcePolicyList) []string {
+			return namesOf(page.Items, func(r *compute.ResourcePolicy) string { return r.Name })
 		})
 		return "", p.unlike("resource policy", name, "region "+p.region, names, listErr)
 	}

@@ -33,16 +33,8 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 		if d.Labels[machineLabel] != machineID {
 			continue
 		}
-		verb := "delete disk " + d.Name
-		o, err := api.Disks.Delete(p.project, base(d.Zone), d.Name).Context(ctx).Do()
-		if absent(err, d.Name) {
-			continue
-		}
-		if err != nil {
-			return p.unlisted(p.failed(verb, err))
-		}
-		if err := p.finish(ctx, api, verb, base(d.Zone), o); err != nil {
-			return p.unlisted(err)
+		if err := p.deleteDisk(ctx, api, base(d.Zone), d.Name); err != nil {
+			return err
 		}
 	}
 	p.forget(machineID)
@@ -142,7 +134,7 @@ func (p *Provider) delete(ctx context.Context, api *compute.Service, i *compute.
 			return nil
 		}
 		if err != nil {
-			return p.unlisted(p.failed(verb, err))
+			return inconclusive(p.failed(verb, err))
 		}
 		if o, err = p.done(ctx, api, verb, zone, o); err != nil {
 			return err
@@ -151,14 +143,11 @@ func (p *Provider) delete(ctx context.Context, api *compute.Service, i *compute.
 			return nil
 		}
 		if id == "" {
-			return p.unlisted(err)
+			return inconclusive(err)
 		}
 	}
 	return nil
 }
-
-// maxConsole is how much of the serial port's output is returned.
-const maxConsole = 64 << 10
 
 // Console implements provider.Provider: the end of what the first serial port has written
 // (instances.getSerialPortOutput: a negative start counts from the end).
@@ -181,7 +170,7 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 		return "", provider.Errorf(provider.NotFound, "gce: machine %s has no instance", machineID)
 	}
 	var text strings.Builder
-	start := int64(-maxConsole)
+	start := int64(-provider.ConsoleLimit)
 	// More may be written while it is read; a page or two is enough.
 	for range 4 {
 		out, err := api.Instances.GetSerialPortOutput(p.project, base(i.Zone), i.Name).Port(1).Start(start).Context(ctx).Do()
@@ -189,10 +178,10 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 			return "", p.failed("read the console of "+i.Name, err)
 		}
 		text.WriteString(out.Contents)
-		if out.Contents == "" || out.Next <= out.Start || len(out.Contents) < maxConsole/2 {
+		if out.Contents == "" || out.Next <= out.Start || len(out.Contents) < provider.ConsoleLimit/2 {
 			break
 		}
 		start = out.Next
 	}
-	return provider.ConsoleTail(text.String(), maxConsole), nil
+	return provider.ConsoleTail(text.String(), provider.ConsoleLimit), nil
 }

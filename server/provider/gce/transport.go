@@ -31,15 +31,11 @@ const (
 )
 
 func newLimiter(rate float64) *provider.Limiter {
-	all := provider.Bucket{}
-	if rate > 0 {
-		all = provider.Bucket{Size: int(max(1, rate)), Rate: rate}
-	}
 	classes := map[string]provider.Bucket{}
 	for _, class := range []string{readClass, listClass, operationClass, writeClass} {
 		classes[class] = provider.Bucket{Size: callsPerSecond, Rate: callsPerSecond}
 	}
-	return provider.NewLimiter(all, classes)
+	return provider.NewLimiter(provider.Bucket{Size: int(rate), Rate: rate}, classes)
 }
 
 // classOf returns the quota group of a request.

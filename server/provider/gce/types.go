@@ -3,6 +3,7 @@ package gce
 import (
 	"cmp"
 	"context"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -29,13 +30,9 @@ const offered = 3
 
 // types of a zone by name.
 func (p *Provider) types(ctx context.Context, api *compute.Service, zone string) (map[string]*compute.MachineType, error) {
-	return cached(&p.cache, "types "+zone, func() (map[string]*compute.MachineType, error) {
-		all, err := collect(func(token string) ([]*compute.MachineType, string, error) {
-			page, err := api.MachineTypes.List(p.project, zone).MaxResults(listPage).PageToken(token).Context(ctx).Do()
-			if err != nil {
-				return nil, "", err
-			}
-			return page.Items, page.NextPageToken, nil
+	return provider.Cached(ctx, &p.cache, "types "+zone, cacheTTL, func() (map[string]*compute.MachineType, error) {
+		all, err := collect(ctx, api.MachineTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.MachineTypeList) []*compute.MachineType {
+			return page.Items
 		})
 		if err != nil {
 			return nil, p.failed("list the machine types of "+zone, err)
@@ -109,9 +106,7 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 			return nil, nil, err
 		}
 		byZone[zone] = types
-		for name, t := range types {
-			all[name] = t
-		}
+		maps.Copy(all, types)
 	}
 	names := w.GetHardware().GetTypes()
 	if len(names) == 0 {
@@ -145,12 +140,7 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 			fit = append(fit, typed{zone, t})
 		}
 		if !somewhere {
-			known := make([]string, 0, len(all))
-			for other := range all {
-				known = append(known, other)
-			}
-			slices.Sort(known)
-			return nil, nil, p.unlike("machine type", name, strings.Join(zones, ", "), known, nil)
+			return nil, nil, p.unlike("machine type", name, strings.Join(zones, ", "), slices.Collect(maps.Keys(all)), nil)
 		}
 	}
 	return fit, why, nil
@@ -161,7 +151,7 @@ func (p *Provider) typeIn(ctx context.Context, api *compute.Service, zone, name 
 	if t := listed[name]; t != nil || !strings.Contains(name, "custom-") {
 		return t, nil
 	}
-	return cached(&p.cache, "type "+zone+" "+name, func() (*compute.MachineType, error) {
+	return provider.Cached(ctx, &p.cache, "type "+zone+" "+name, cacheTTL, func() (*compute.MachineType, error) {
 		t, err := api.MachineTypes.Get(p.project, zone, name).Context(ctx).Do()
 		if absent(err, name) {
 			return nil, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"os"
-	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -60,10 +59,4 @@ func (p *Provider) EnsureNetwork(ctx context.Context, object *provisionrv1.Netwo
 }
 
 // Capabilities implements provider.Provider.
-func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
-}
-
-// Init is the main function of the helpers: the server's binary must call it with the arguments that follow
-// [InitCommand], before it does anything else, and exit with its result.
-func Init(args []string) (status int) { return initContainer(args) }
+func (p *Provider) Capabilities() provider.Capabilities { return host.Capabilities() }

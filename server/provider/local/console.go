@@ -35,11 +35,8 @@ func (b *bounded) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// consoleLimit bounds Console's answer in bytes, and consolePart each of its parts.
-const (
-	consoleLimit = 64 << 10
-	consolePart  = consoleLimit/3 - 100
-)
+// consolePart bounds each of the three parts of Console's result, in bytes.
+const consolePart = provider.ConsoleLimit/3 - 100
 
 // Console implements provider.Provider. It returns the helpers' output, cloud-init's output and the end of the journal. It reads
 // them from the machine's overlay, running or not.

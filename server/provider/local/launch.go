@@ -127,13 +127,8 @@ func (p *Provider) validate(launch provider.LaunchRequest) (release rootfs.Relea
 	refuse := func(format string, args ...any) (rootfs.Release, map[string][]byte, error) {
 		return release, nil, provider.Errorf(provider.Invalid, "cannot launch machine "+id+": "+format, args...)
 	}
-	switch {
-	case !host.ValidID(id):
-		return refuse("invalid id %q", id)
-	case request.GetClusterId() != p.config.ClusterID:
-		return refuse("it is of cluster %q, not %q", request.GetClusterId(), p.config.ClusterID)
-	case len(launch.UserData) > p.Capabilities().UserDataLimit:
-		return refuse("%d bytes of user-data", len(launch.UserData))
+	if err := p.config.CheckLaunch(launch); err != nil {
+		return release, nil, err
 	}
 	if release, err = releaseOf(request.GetOs()); err != nil {
 		return refuse("%w", err)

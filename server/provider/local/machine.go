@@ -13,7 +13,9 @@ import (
 // InitCommand is the hidden first argument with which the server's binary is re-executed; see [Init].
 const InitCommand = container.Command
 
-func initContainer(args []string) int { return container.Init(args) }
+// Init is the main function of the helpers: the server's binary must call it with the arguments that follow
+// [InitCommand], before it does anything else, and exit with its result.
+func Init(args []string) (status int) { return container.Init(args) }
 
 const consoleFile = "console.log"
 

@@ -106,7 +106,7 @@ func TestMachines(t *testing.T) {
 				t.Errorf("console has no %q:\n%s", part, console)
 			}
 		}
-		if len(console) > consoleLimit {
+		if len(console) > provider.ConsoleLimit {
 			t.Errorf("console has %d bytes", len(console))
 		}
 	})

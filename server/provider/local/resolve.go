@@ -26,7 +26,7 @@ func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionr
 
 // releaseOf is the release that a pool's machines run.
 func releaseOf(os *provisionrv1.OperatingSystem) (rootfs.Release, error) {
-	release, ok := rootfs.Find(os)
+	release, ok := rootfs.Find(os.GetDistribution(), os.GetRelease())
 	if !ok {
 		return release, provider.Errorf(provider.Invalid, "local machines run %s, not %s %s", rootfs.Offered(), os.GetDistribution(), os.GetRelease())
 	}

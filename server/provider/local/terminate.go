@@ -14,5 +14,5 @@ func (p *Provider) destroy(ctx context.Context, id string) error {
 // Cleanup removes the provider's machines, links, rules, cgroups and DataDir, and restores the host's sysctls. It is idempotent. No
 // server may be running.
 func (p *Provider) Cleanup(ctx context.Context) error {
-	return p.machines.Cleanup(ctx, p.scope, p.networks, func(ctx context.Context, id string) error { return p.Terminate(ctx, id, "") })
+	return p.machines.Cleanup(ctx, p.scope, p.networks, p.destroy)
 }

@@ -82,7 +82,7 @@ func (p *Provider) claim(ctx context.Context, s *session, r *provisionrv1.Launch
 			"remove managed from the Network, or use a network of the project: %w", fail(err, "creating a port"))
 	}
 	if err != nil {
-		return nil, definite(fail(err, "creating a port"))
+		return nil, provider.InvalidIfMissing(fail(err, "creating a port"))
 	}
 	return port, nil
 }
@@ -100,18 +100,18 @@ func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.
 		port, err = ports.Create(ctx, s.network, body).Extract()
 	}
 	if err != nil {
-		return nil, definite(fail(err, "creating a port"))
+		return nil, provider.InvalidIfMissing(fail(err, "creating a port"))
 	}
 	all, err := p.ports(ctx, s, r.GetMachineId())
 	if err != nil {
-		return nil, uncertain(err)
+		return nil, provider.Uncertain(err)
 	}
 	older := func(a, b ports.Port) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) }
 	if len(all) == 0 || slices.MinFunc(all, older).ID == port.ID {
 		return port, nil
 	}
 	if err := absentOr(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID); err != nil {
-		return nil, uncertain(err)
+		return nil, provider.Uncertain(err)
 	}
 	return nil, busy(0, "another launch of machine %s is under way", r.GetMachineId())
 }
@@ -119,7 +119,7 @@ func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.
 // tagPort tags a port, which is not possible at creation. The tags are informational; name and description identify the port.
 func (p *Provider) tagPort(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	tags := append(p.tags(r), labelTags(r.GetLabels())...)
-	if !slices.ContainsFunc(tags, func(t string) bool { return !slices.Contains(port.Tags, t) }) {
+	if containsAll(port.Tags, tags) {
 		return nil
 	}
 	_, err := attributestags.ReplaceAll(ctx, s.network, "ports", port.ID, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
@@ -134,15 +134,6 @@ var errBusy = errors.New("another launch is under way")
 
 func busy(after time.Duration, format string, args ...any) error {
 	return &provider.Error{Kind: provider.Unknown, After: after, Message: "openstack: " + fmt.Sprintf(format, args...), Err: errBusy}
-}
-
-// definite turns the refusal of a request for want of what it names into Invalid: the choice is out of date.
-func definite(err error) error {
-	var e *provider.Error
-	if errors.As(err, &e) && e.Kind == provider.NotFound {
-		return &provider.Error{Kind: provider.Invalid, Message: e.Message, Err: err}
-	}
-	return err
 }
 
 // taken returns an error that names the holder of the machine's address. A port of the same machine indicates a concurrent launch.
@@ -170,14 +161,7 @@ func (p *Provider) taken(ctx context.Context, s *session, r *provisionrv1.Launch
 		return provider.Errorf(provider.Unknown, "openstack: %s is still that of machine %s", what, machine)
 	}
 	return provider.Errorf(provider.Invalid, "openstack: %s is taken by port %s (%s), which is not one of this cluster: "+
-		"give the network a cidr outside the subnet's allocation pools", what, strings.TrimSpace(holder.ID+" "+holder.Name), owner(&holder))
-}
-
-func owner(port *ports.Port) string {
-	if port.DeviceOwner == "" {
-		return "in no use"
-	}
-	return port.DeviceOwner
+		"give the network a cidr outside the subnet's allocation pools", what, strings.TrimSpace(holder.ID+" "+holder.Name), cmp.Or(holder.DeviceOwner, "unused"))
 }
 
 // takeOver takes over the expired claim of an earlier launch.

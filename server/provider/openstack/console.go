@@ -10,10 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-const (
-	maxConsole   = 64 << 10
-	consoleLines = 1000
-)
+const consoleLines = 1000
 
 // Console returns the tail of the server's console log, or Nova's fault message for a failed server.
 func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, error) {
@@ -44,5 +41,5 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 	if err != nil {
 		return "", fail(err, "reading the console of server "+server.ID)
 	}
-	return provider.ConsoleTail(text, maxConsole), nil
+	return provider.ConsoleTail(text, provider.ConsoleLimit), nil
 }

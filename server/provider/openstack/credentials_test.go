@@ -113,54 +113,6 @@ func TestCredentialsFromFiles(t *testing.T) {
 	}
 }
 
-func TestCached(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var c cached[int]
-		fetched := 0
-		get := func(enough bool) int {
-			v, err := c.get(t.Context(), func(int) bool { return enough }, func(context.Context) (int, error) { fetched++; return fetched, nil })
-			if err != nil {
-				t.Fatal(err)
-			}
-			return v
-		}
-		for n, test := range []struct {
-			enough bool
-			want   int
-		}{{true, 1}, {true, 1}, {false, 2}} {
-			if got := get(test.enough); got != test.want {
-				t.Errorf("call %d: %d, want %d", n, got, test.want)
-			}
-		}
-		time.Sleep(cacheTime)
-		if get(true) != 3 {
-			t.Error("what is old was not fetched again")
-		}
-	})
-}
-
-func TestKeyed(t *testing.T) {
-	var k keyed
-	unlock, err := k.lock(t.Context(), "a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := k.lock(ctx, "a"); err == nil {
-		t.Error("two have the lock")
-	}
-	other, err := k.lock(t.Context(), "b")
-	if err != nil {
-		t.Fatal(err)
-	}
-	other()
-	unlock()
-	if len(k.held) != 0 {
-		t.Errorf("%d locks are left", len(k.held))
-	}
-}
-
 func TestLingering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -1,7 +1,6 @@
 package openstack
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -39,17 +38,12 @@ func fail(err error, doing string) error {
 		kind, message := kindOf(response)
 		return &provider.Error{Kind: kind, Message: "openstack: " + doing + ": " + message, After: retryAfter(response.ResponseHeader), Err: err}
 	}
-	if ctx := cmp.Or(is(err, context.Canceled), is(err, context.DeadlineExceeded)); ctx != nil {
-		return provider.Errorf(provider.Unknown, "openstack: %s: the call was cut off: %w", doing, ctx)
+	for _, cause := range []error{context.Canceled, context.DeadlineExceeded} {
+		if errors.Is(err, cause) {
+			return provider.Errorf(provider.Unknown, "openstack: %s: the call was cut off: %w", doing, cause)
+		}
 	}
 	return provider.Errorf(provider.Unknown, "openstack: %s: %w", doing, err)
-}
-
-func is(err, target error) error {
-	if errors.Is(err, target) {
-		return target
-	}
-	return nil
 }
 
 // answer returns the HTTP response in err, if any.

@@ -84,17 +84,6 @@ func TestRetryAfterDate(t *testing.T) {
 	}
 }
 
-func TestUncertain(t *testing.T) {
-	for kind, want := range map[provider.Kind]provider.Kind{
-		provider.NotFound: provider.Unknown, provider.Invalid: provider.Unknown, provider.QuotaExceeded: provider.Unknown, provider.NoCapacity: provider.Unknown,
-		provider.Unauthorized: provider.Unauthorized, provider.RateLimited: provider.RateLimited, provider.Unknown: provider.Unknown,
-	} {
-		if got := provider.KindOf(uncertain(provider.Errorf(kind, "x"))); got != want {
-			t.Errorf("%s became %s, want %s", kind, got, want)
-		}
-	}
-}
-
 func TestFinished(t *testing.T) {
 	for status, want := range map[int]bool{500: true, 503: true, 400: true, 502: false, 504: false} {
 		if got := finished(fail(response(status, ""), "x")); got != want {

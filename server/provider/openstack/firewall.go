@@ -60,19 +60,14 @@ func (p *Provider) furtherGroups(ctx context.Context, s *session, names []string
 	}
 	var ids []string
 	for _, name := range names {
-		if some, ok, err := withTag("security group", name, all, func(g groups.SecGroup) []string { return g.Tags }); err != nil {
-			return nil, err
-		} else if ok {
-			for _, group := range some {
-				ids = append(ids, group.ID)
-			}
-			continue
-		}
-		group, err := choose("security group", name, all, func(g groups.SecGroup) (string, string) { return g.ID, g.Name }, func(groups.SecGroup) bool { return true })
+		some, err := chooseAll("security group", name, all,
+			func(g groups.SecGroup) (string, string) { return g.ID, g.Name }, func(g groups.SecGroup) []string { return g.Tags })
 		if err != nil {
 			return nil, err
 		}
-		ids = append(ids, group.ID)
+		for _, group := range some {
+			ids = append(ids, group.ID)
+		}
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids), nil
@@ -89,7 +84,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewal
 	if err != nil {
 		return err
 	}
-	for _, pool := range named(firewall) {
+	for _, pool := range firewall.Pools() {
 		if _, ok := there[pool]; ok {
 			continue
 		}
@@ -106,7 +101,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewal
 			continue
 		}
 		if err != nil {
-			return definite(fail(err, "adding a rule to group "+group.Name))
+			return provider.InvalidIfMissing(fail(err, "adding a rule to group "+group.Name))
 		}
 	}
 	for _, r := range extra {
@@ -115,17 +110,6 @@ func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewal
 		}
 	}
 	return nil
-}
-
-// named are the pools whose groups the firewall needs, its own first.
-func named(firewall provider.Firewall) []string {
-	pools := []string{firewall.Pool}
-	for _, r := range firewall.Rules {
-		if r.Pool != "" && !slices.Contains(pools, r.Pool) {
-			pools = append(pools, r.Pool)
-		}
-	}
-	return pools
 }
 
 // makeGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
@@ -151,7 +135,7 @@ func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (grou
 // tagGroup gives a pool's group the tags that it lacks.
 func (p *Provider) tagGroup(ctx context.Context, s *session, firewall provider.Firewall, group groups.SecGroup) {
 	wanted := append([]string{tag(keyCluster, p.cluster), tag(keyPool, firewall.Pool)}, labelTags(firewall.Labels)...)
-	if !slices.ContainsFunc(wanted, func(t string) bool { return !slices.Contains(group.Tags, t) }) {
+	if containsAll(group.Tags, wanted) {
 		return
 	}
 	for _, t := range group.Tags {
@@ -181,7 +165,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall)
 		return nil, err
 	}
 	var lines []string
-	for _, pool := range named(firewall) {
+	for _, pool := range firewall.Pools() {
 		if _, ok := there[pool]; !ok {
 			lines = append(lines, "create security group "+p.groupName(pool))
 			// Use a placeholder id: a rule with an empty source group would mean "from anywhere".

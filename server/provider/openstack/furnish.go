@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -32,10 +33,8 @@ func (p *Provider) until(ctx context.Context, most time.Duration, what string, d
 		if time.Now().After(deadline) {
 			return provider.Errorf(provider.Unknown, "openstack: %s takes longer than %s", what, most)
 		}
-		select {
-		case <-ctx.Done():
-			return fail(ctx.Err(), "waiting: "+what)
-		case <-time.After(wait):
+		if err := provider.Sleep(ctx, wait); err != nil {
+			return fail(err, "waiting: "+what)
 		}
 	}
 }
@@ -59,14 +58,14 @@ func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionr
 		return err == nil && server.Status != "BUILD", fail(err, "looking at server "+id)
 	})
 	if err != nil {
-		return uncertain(err)
+		return provider.Uncertain(err)
 	}
 	if server.Status == "ERROR" && server.LaunchedAt.IsZero() {
 		return p.unmake(whole, s, r.GetMachineId(), server)
 	}
 	all, err := p.marked(ctx, s, map[string]string{keySlot: r.GetSlot()})
 	if err != nil {
-		return uncertain(err)
+		return provider.Uncertain(err)
 	}
 	for n := atBoot(r) + 1; n <= len(r.GetHardware().GetDisks()); n++ {
 		v, err := one(all, p.diskMark(r, n))
@@ -77,7 +76,7 @@ func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionr
 			err = p.attach(ctx, s, v, int(r.GetHardware().GetDisks()[n-1].GetSizeGib()), server.ID)
 		}
 		if err != nil {
-			return uncertain(err)
+			return provider.Uncertain(err)
 		}
 	}
 	return nil
@@ -89,7 +88,7 @@ func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionr
 func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, n int, server *servers.Server) (*volumes.Volume, error) {
 	disk := r.GetHardware().GetDisks()[n-1]
 	opts := volumes.CreateOpts{
-		Name: r.GetSlot() + "-disk-" + itoa(n), Size: int(disk.GetSizeGib()), VolumeType: disk.GetType(), Metadata: p.diskMetadata(r, n),
+		Name: r.GetSlot() + "-disk-" + strconv.Itoa(n), Size: int(disk.GetSizeGib()), VolumeType: disk.GetType(), Metadata: p.diskMetadata(r, n),
 	}
 	bound, err := p.bound(ctx, s)
 	if err != nil {
@@ -98,7 +97,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	if bound {
 		opts.AvailabilityZone = server.AvailabilityZone
 	}
-	doing := "creating disk " + itoa(n) + " of " + r.GetSlot()
+	doing := "creating disk " + strconv.Itoa(n) + " of " + r.GetSlot()
 	made, err := volumes.Create(ctx, s.volume, opts, nil).Extract()
 	if err != nil {
 		return nil, fail(err, doing)

@@ -31,7 +31,7 @@ func (p *Provider) diskMetadata(r *provisionrv1.LaunchRequest, n int) map[string
 
 // diskMark returns the metadata that identifies disk n of hardware.disks.
 func (p *Provider) diskMark(r *provisionrv1.LaunchRequest, n int) map[string]string {
-	mark := map[string]string{keyCluster: p.cluster, keyPool: r.GetPool(), keySlot: r.GetSlot(), keyDisk: itoa(n)}
+	mark := map[string]string{keyCluster: p.cluster, keyPool: r.GetPool(), keySlot: r.GetSlot(), keyDisk: strconv.Itoa(n)}
 	if !slices.Contains(r.GetKeptDisks(), uint32(n)) {
 		mark[keyMachine] = r.GetMachineId()
 	}
@@ -115,7 +115,7 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 	}
 	all, err := p.marked(ctx, s, map[string]string{keySlot: r.GetSlot()})
 	if err != nil {
-		return request, uncertain(err)
+		return request, provider.Uncertain(err)
 	}
 	for _, n := range r.GetKeptDisks() {
 		v, err := one(all, p.diskMark(r, int(n)))
@@ -127,14 +127,14 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 		}
 		by, err := p.holder(ctx, s, v, nil)
 		if err != nil {
-			return request, uncertain(err)
+			return request, provider.Uncertain(err)
 		}
 		if by != nil && !p.owns(by, r.GetMachineId()) {
 			return request, held(v, by)
 		}
 		zone, err := p.zoneOf(ctx, s, v)
 		if err != nil {
-			return request, uncertain(err)
+			return request, provider.Uncertain(err)
 		}
 		switch own := request.Request.GetChoice().GetZone(); {
 		case zone == "" || zone == own:
@@ -151,12 +151,11 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 // bound reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
 // two sets of zones are unrelated, and Nova attaches across them (nova.conf, cross_az_attach).
 func (p *Provider) bound(ctx context.Context, s *session) (bool, error) {
-	some := func([]string) bool { return true }
-	own, err := p.serverZones(ctx, s, some)
+	own, err := p.serverZones(ctx, s)
 	if err != nil {
 		return false, err
 	}
-	there, err := p.volumeZones.get(ctx, some, func(ctx context.Context) ([]string, error) {
+	there, err := provider.Cached(ctx, &p.cache, "volume zones", cacheTTL, func() ([]string, error) {
 		page, err := availabilityzones.List(s.volume).AllPages(ctx)
 		if err != nil {
 			return nil, fail(err, "listing the zones of volumes")
@@ -168,7 +167,7 @@ func (p *Provider) bound(ctx context.Context, s *session) (bool, error) {
 		}
 		return names, fail(err, "listing the zones of volumes")
 	})
-	return !slices.ContainsFunc(own, func(zone string) bool { return !slices.Contains(there, zone) }), err
+	return containsAll(there, own), err
 }
 
 // zoneOf returns the zone that a server needs to attach the volume, or "" for any. A cloud's only zone is never requested: Nova's
@@ -178,7 +177,7 @@ func (p *Provider) zoneOf(ctx context.Context, s *session, v *volumes.Volume) (s
 	if err != nil || !bound {
 		return "", err
 	}
-	own, err := p.serverZones(ctx, s, func([]string) bool { return true })
+	own, err := p.serverZones(ctx, s)
 	if err != nil || len(own) < 2 {
 		return "", err
 	}

@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"net/http"
-	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -34,36 +34,22 @@ const (
 // Launch claims the machine's port and creates its server.
 func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	r := request.Request
-	switch {
-	case r.GetMachineId() == "":
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: the request names no machine")
-	case len(request.UserData) > userDataLimit:
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: the user-data has %d bytes, more than %d", len(request.UserData), userDataLimit)
-	case r.GetChoice().GetImage() == "" || r.GetChoice().GetType() == "" || r.GetChoice().GetNetwork() == "":
+	if err := request.Check(userDataLimit); err != nil {
+		return provider.Instance{}, err
+	}
+	if c := r.GetChoice(); c.GetImage() == "" || c.GetType() == "" || c.GetNetwork() == "" {
 		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: the request has no choice of image, flavor and network")
 	}
-	if slices.ContainsFunc(r.GetKeptDisks(), func(n uint32) bool { return n < 1 || int(n) > len(r.GetHardware().GetDisks()) }) {
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: machine %s is asked to keep a disk that it does not have", r.GetMachineId())
-	}
-	unlock, err := p.launches.lock(ctx, r.GetMachineId())
+	s, unlock, err := p.alone(ctx, r.GetMachineId())
 	if err != nil {
-		return provider.Instance{}, fail(err, "waiting for another launch of the machine")
+		return provider.Instance{}, provider.Uncertain(err)
 	}
 	defer unlock()
-	s, err := p.open(ctx)
-	if err != nil {
-		return provider.Instance{}, uncertain(err)
-	}
 	deadline := time.Now().Add(followTime)
 	for wait := placePoll; ; wait = min(2*wait, placePollMost) {
 		i, err := p.attempt(ctx, s, request)
-		if !errors.Is(err, errBusy) || time.Now().After(deadline) {
+		if !errors.Is(err, errBusy) || time.Now().After(deadline) || provider.Sleep(ctx, wait) != nil {
 			return i, err
-		}
-		select {
-		case <-ctx.Done():
-			return i, err
-		case <-time.After(wait):
 		}
 	}
 }
@@ -73,17 +59,17 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 	r := request.Request
 	there, err := p.find(ctx, s, r.GetMachineId())
 	if err != nil {
-		return provider.Instance{}, uncertain(err)
+		return provider.Instance{}, provider.Uncertain(err)
 	}
 	server, port := there.main()
 	if server == nil {
 		if err := p.ended(ctx, s, r); err != nil {
-			return provider.Instance{}, uncertain(err)
+			return provider.Instance{}, provider.Uncertain(err)
 		}
 	}
 	request, err = p.near(ctx, s, request)
 	if err != nil && (server != nil || port != nil) {
-		err = uncertain(err)
+		err = provider.Uncertain(err)
 	}
 	if err != nil {
 		return provider.Instance{}, err
@@ -98,7 +84,7 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 			return provider.Instance{}, err
 		}
 	} else if err := p.expose(whole, s, r, port); err != nil {
-		return provider.Instance{}, uncertain(err)
+		return provider.Instance{}, provider.Uncertain(err)
 	}
 	i, err := p.settle(ctx, whole, s, r.GetMachineId(), server, port)
 	if err != nil || len(r.GetKeptDisks()) == 0 {
@@ -132,18 +118,19 @@ func (p *Provider) ended(ctx context.Context, s *session, r *provisionrv1.Launch
 func serverName(r *provisionrv1.LaunchRequest) string {
 	name := r.GetSlot() + "-" + r.GetMachineId()
 	if r.GetAttempt() > 1 {
-		name += "-" + itoa(int(r.GetAttempt()))
+		name += "-" + strconv.Itoa(int(r.GetAttempt()))
 	}
 	return strings.TrimPrefix(name, "-")
 }
 
-// uncertain hides a kind that would say that there is no instance, where nobody has looked yet or there is one.
-func uncertain(err error) error {
-	switch provider.KindOf(err) {
-	case provider.NotFound, provider.NoCapacity, provider.QuotaExceeded, provider.Invalid:
-		return provider.Errorf(provider.Unknown, "%w", err)
-	}
-	return err
+// lingering returns a context that outlives ctx by d, so that the response to a request already sent can still be read.
+func lingering(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		_ = provider.Sleep(longer, d) // ends early when the caller is done
+		cancel()
+	})
+	return longer, func() { stop(); cancel() }
 }
 
 // create creates the port and the server. It returns NoCapacity, QuotaExceeded or Invalid only if no resources remain.
@@ -176,7 +163,7 @@ func (p *Provider) create(ctx context.Context, s *session, request provider.Laun
 // refuse cleans up after a launch that has a port but no server. It deletes the port after a definite refusal, and keeps it if the
 // server may still appear.
 func (p *Provider) refuse(ctx context.Context, s *session, machineID string, port *ports.Port, err error) error {
-	err = definite(err)
+	err = provider.InvalidIfMissing(err)
 	switch provider.KindOf(err) {
 	case provider.QuotaExceeded, provider.NoCapacity, provider.Invalid, provider.Unauthorized, provider.RateLimited, provider.Held:
 		if left := p.removePort(ctx, s, machineID, port); left != nil {
@@ -224,31 +211,26 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 // settle waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
 func (p *Provider) settle(ctx, whole context.Context, s *session, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
 	deadline := time.Now().Add(placeTime)
-	for wait := p.poll; ; wait = min(2*wait, placePollMost) {
-		if undecided(server) && ctx.Err() == nil && time.Now().Before(deadline) {
-			select {
-			case <-ctx.Done():
-				return instance(machineID, server, port), nil
-			case <-time.After(wait):
-			}
-			fresh, err := servers.Get(ctx, s.compute, server.ID).Extract()
-			switch {
-			case missing(err):
-				return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s was deleted while it was launched", server.ID)
-			case err != nil:
-				return instance(machineID, server, port), nil // the server exists; List will show its state
-			}
-			server = fresh
-			continue
+	for wait := p.poll; undecided(server) && time.Now().Before(deadline); wait = min(2*wait, placePollMost) {
+		if provider.Sleep(ctx, wait) != nil {
+			break
 		}
-		if server.TaskState == "deleting" {
-			return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s of the machine was terminated", server.ID)
+		fresh, err := servers.Get(ctx, s.compute, server.ID).Extract()
+		if missing(err) {
+			return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s was deleted while it was launched", server.ID)
 		}
-		if server.Status == "ERROR" && server.LaunchedAt.IsZero() {
-			return provider.Instance{}, p.unmake(whole, s, machineID, server)
+		if err != nil {
+			break // the server exists; List will show its state
 		}
-		return instance(machineID, server, port), nil
+		server = fresh
 	}
+	switch {
+	case server.TaskState == "deleting":
+		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s of the machine was terminated", server.ID)
+	case server.Status == "ERROR" && server.LaunchedAt.IsZero():
+		return provider.Instance{}, p.unmake(whole, s, machineID, server)
+	}
+	return instance(machineID, server, port), nil
 }
 
 // undecided reports whether Nova is still scheduling the server.

@@ -12,18 +12,10 @@ import (
 
 // List yields the cluster's servers, and as stopped the machines of which only ports, floating IPs or volumes are left.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	return func(yield func(provider.Instance, error) bool) {
+	return provider.ListAll(func() ([]provider.Instance, error) {
 		all, err := p.list(ctx)
-		if err != nil {
-			yield(provider.Instance{}, uncertain(err))
-			return
-		}
-		for _, i := range all {
-			if !yield(i, nil) {
-				return
-			}
-		}
-	}
+		return all, provider.Uncertain(err)
+	})
 }
 
 func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
@@ -108,16 +107,14 @@ func stateOf(s *servers.Server) provider.State {
 	switch s.Status {
 	case "DELETED", "SOFT_DELETED":
 		return provider.Gone
-	case "BUILD", "REBUILD":
-		if s.TaskState == "deleting" {
-			return provider.Stopped
-		}
-		return provider.Starting
 	case "ERROR", "SHUTOFF", "PAUSED", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED":
 		return provider.Stopped
 	}
 	if s.TaskState == "deleting" {
 		return provider.Stopped
+	}
+	if s.Status == "BUILD" || s.Status == "REBUILD" {
+		return provider.Starting
 	}
 	// This includes UNKNOWN, the status in an unreachable cell, which must not count as absence.
 	return provider.Running
@@ -167,4 +164,6 @@ func addresses(all []string) (first, second netip.Addr) {
 	return v4, v6
 }
 
-func itoa(n int) string { return strconv.Itoa(n) }
+func containsAll(have, want []string) bool {
+	return !slices.ContainsFunc(want, func(s string) bool { return !slices.Contains(have, s) })
+}

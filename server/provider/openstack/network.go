@@ -52,10 +52,7 @@ func (a attached) of(version int) *subnets.Subnet {
 
 // primary is the subnet that the machines' addresses are in.
 func (a attached) primary() *subnets.Subnet {
-	if four := a.of(4); four != nil {
-		return four
-	}
-	return a.of(6)
+	return cmp.Or(a.of(4), a.of(6))
 }
 
 type anyNetwork struct {
@@ -69,7 +66,8 @@ func (p *Provider) networks(ctx context.Context, s *session) ([]anyNetwork, erro
 		return nil, fail(err, "listing networks")
 	}
 	var all []anyNetwork
-	return all, fail(networks.ExtractNetworksInto(page, &all), "listing networks")
+	err = networks.ExtractNetworksInto(page, &all)
+	return all, fail(err, "listing networks")
 }
 
 // network looks up the network and subnets of a specification.
@@ -100,24 +98,27 @@ func (p *Provider) network(ctx context.Context, s *session, spec *provisionrv1.N
 	if len(spec.GetSubnets()) > 0 {
 		found.subnets = nil
 		for _, want := range spec.GetSubnets() {
-			if some, ok, err := withTag("subnet of network "+chosen.Name, want, there, func(s subnets.Subnet) []string { return s.Tags }); err != nil {
-				return attached{}, err
-			} else if ok {
-				found.subnets = append(found.subnets, some...)
-				continue
-			}
-			one, err := choose("subnet of network "+chosen.Name, want, there,
-				func(s subnets.Subnet) (string, string) { return s.ID, s.Name }, func(subnets.Subnet) bool { return true })
+			some, err := chooseAll("subnet of network "+chosen.Name, want, there,
+				func(s subnets.Subnet) (string, string) { return s.ID, s.Name }, func(s subnets.Subnet) []string { return s.Tags })
 			if err != nil {
 				return attached{}, err
 			}
-			found.subnets = append(found.subnets, one)
+			found.subnets = append(found.subnets, some...)
 		}
 	}
 	if len(found.subnets) == 0 {
 		return attached{}, provider.Errorf(provider.Invalid, "openstack: network %s has no subnet", chosen.Name)
 	}
 	return found, nil
+}
+
+// chooseAll selects resources by tag, or a single one by id or name.
+func chooseAll[T any](what, want string, all []T, names func(T) (id, name string), tags func(T) []string) ([]T, error) {
+	if found, ok, err := withTag(what, want, all, tags); ok {
+		return found, err
+	}
+	found, err := choose(what, want, all, names, func(T) bool { return true })
+	return []T{found}, err
 }
 
 // withTag returns the resources that match a selector such as tag:prod. ok is false if want is not a tag selector.

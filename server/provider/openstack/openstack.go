@@ -5,11 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"sync"
 	"time"
-
-	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
-	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -22,6 +18,10 @@ const (
 	userDataLimit = 65535 / 4 * 3
 	// listPage is Nova's and Neutron's default maximum page size (max_limit).
 	listPage = 1000
+	// cacheTTL is how long images, flavors and zones are cached.
+	cacheTTL = 5 * time.Minute
+	// loginLock is the key in Provider.locks that serializes logins. It is not a valid machine id.
+	loginLock = "/login"
 )
 
 // Config of a Provider.
@@ -48,19 +48,13 @@ type Provider struct {
 	limiter *provider.Limiter
 	getenv  func(string) string
 
-	launches keyed
-	images   cached[[]images.Image]
-	flavors  cached[[]flavors.Flavor]
-	zones    cached[[]string]
-	// volumeZones are Cinder's.
-	volumeZones cached[[]string]
+	cache provider.Cache
+	// locks has a lock for each machine id, and loginLock.
+	locks provider.Locks
 	// poll is the first polling interval.
 	poll time.Duration
 
-	// signing is a lock that serializes logins and guards the fields below.
-	signing chan struct{}
-	mu      sync.Mutex
-	// session is nil until the first login. refusal caches a rejected login until refusedUntil.
+	// session is nil until the first login. refusal caches a rejected login until refusedUntil. loginLock guards all three.
 	session      *session
 	refusal      error
 	refusedUntil time.Time
@@ -85,7 +79,6 @@ func New(config Config) (*Provider, error) {
 	return &Provider{
 		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: placePoll,
 		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
-		signing: make(chan struct{}, 1),
 	}, nil
 }
 

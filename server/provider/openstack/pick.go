@@ -3,7 +3,6 @@ package openstack
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +31,7 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	case want.GetId() != "":
 		fits = func(i images.Image) bool { return i.ID == want.GetId() }
 	case want.GetName() != "":
-		name := glob(want.GetName())
+		name := provider.Glob(want.GetName())
 		fits = func(i images.Image) bool {
 			return name.MatchString(i.Name) && (want.GetOwner() == "" || i.Owner == want.GetOwner()) && architected(i, wish)
 		}
@@ -53,15 +52,6 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 		}
 	}
 	return found
-}
-
-// glob is a name in which * stands for any characters.
-func glob(name string) *regexp.Regexp {
-	parts := strings.Split(name, "*")
-	for n := range parts {
-		parts[n] = regexp.QuoteMeta(parts[n])
-	}
-	return regexp.MustCompile("(?s)^" + strings.Join(parts, ".*") + "$")
 }
 
 // runs reports whether an image is of the operating system, by the properties os_distro and os_version of Glance's "Useful

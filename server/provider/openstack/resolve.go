@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/availabilityzones"
@@ -73,7 +74,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 			choice.Type, choice.TypeName, choice.Zone = flavor.ID, flavor.Name, zone
 			choice.Cpus, choice.MemoryMib = uint32(flavor.VCPUs), uint32(flavor.RAM)
 			if needsVolume(wish.GetHardware(), flavor) {
-				choice.Extra[extraRootGib] = itoa(int(max(cmp.Or(wish.GetHardware().GetDiskGib(), defaultRoot), uint32(image.MinDiskGigabytes))))
+				choice.Extra[extraRootGib] = strconv.Itoa(int(max(cmp.Or(wish.GetHardware().GetDiskGib(), defaultRoot), uint32(image.MinDiskGigabytes))))
 			}
 			if err := p.storable(s, wish.GetHardware(), choice); err != nil {
 				return nil, err
@@ -128,9 +129,7 @@ func (p *Provider) resolveZones(ctx context.Context, s *session, want []string) 
 	if len(want) == 0 {
 		return []string{""}, nil
 	}
-	there, err := p.serverZones(ctx, s, func(all []string) bool {
-		return !slices.ContainsFunc(want, func(z string) bool { return !slices.Contains(all, z) })
-	})
+	there, err := p.serverZones(ctx, s, want...)
 	if err != nil {
 		return nil, err
 	}
@@ -142,9 +141,10 @@ func (p *Provider) resolveZones(ctx context.Context, s *session, want []string) 
 	return want, nil
 }
 
-// serverZones returns the zones that servers can be in.
-func (p *Provider) serverZones(ctx context.Context, s *session, enough func([]string) bool) ([]string, error) {
-	return p.zones.get(ctx, enough, func(ctx context.Context) ([]string, error) {
+// serverZones returns the zones that servers can be in. It reloads them if a wanted zone is not in the cache.
+func (p *Provider) serverZones(ctx context.Context, s *session, want ...string) ([]string, error) {
+	usable := func(all []string) bool { return containsAll(all, want) }
+	return provider.CachedIf(ctx, &p.cache, "zones", cacheTTL, usable, func() ([]string, error) {
 		page, err := availabilityzones.List(s.compute).AllPages(ctx)
 		if err != nil {
 			return nil, fail(err, "listing availability zones")
@@ -241,15 +241,15 @@ func (p *Provider) checkKey(ctx context.Context, s *session, name string) error 
 
 // resolveImage finds the image by id, by name with wildcards, or by its operating system.
 func (p *Provider) resolveImage(ctx context.Context, s *session, wish *provisionrv1.Wish) (*images.Image, error) {
-	var found *images.Image
-	all, err := p.images.get(ctx, func(all []images.Image) bool { return pickImage(all, wish) != nil }, func(ctx context.Context) ([]images.Image, error) {
+	usable := func(all []images.Image) bool { return pickImage(all, wish) != nil }
+	all, err := provider.CachedIf(ctx, &p.cache, "images", cacheTTL, usable, func() ([]images.Image, error) {
 		all, err := pages(ctx, images.List(s.image, images.ListOpts{Status: images.ImageStatusActive, Limit: listPage}), images.ExtractImages)
 		return all, fail(err, "listing images")
 	})
 	if err != nil {
 		return nil, err
 	}
-	if found = pickImage(all, wish); found != nil {
+	if found := pickImage(all, wish); found != nil {
 		if found.Properties["os_type"] == "windows" { // Glance's "Useful image properties"
 			return nil, provider.Errorf(provider.Invalid, "openstack: image %s is for Windows", found.Name)
 		}
@@ -275,11 +275,11 @@ func (p *Provider) resolveImage(ctx context.Context, s *session, wish *provision
 // resolveFlavors returns the flavors to use, in order.
 func (p *Provider) resolveFlavors(ctx context.Context, s *session, wish *provisionrv1.Wish, image *images.Image) ([]flavors.Flavor, error) {
 	h := wish.GetHardware()
-	all, err := p.flavors.get(ctx, func(all []flavors.Flavor) bool { _, err := pickFlavors(all, h, image); return err == nil },
-		func(ctx context.Context) ([]flavors.Flavor, error) {
-			all, err := pages(ctx, flavors.ListDetail(s.compute, flavors.ListOpts{Limit: listPage, AccessType: flavors.AllAccess}), flavors.ExtractFlavors)
-			return all, fail(err, "listing flavors")
-		})
+	usable := func(all []flavors.Flavor) bool { _, err := pickFlavors(all, h, image); return err == nil }
+	all, err := provider.CachedIf(ctx, &p.cache, "flavors", cacheTTL, usable, func() ([]flavors.Flavor, error) {
+		all, err := pages(ctx, flavors.ListDetail(s.compute, flavors.ListOpts{Limit: listPage, AccessType: flavors.AllAccess}), flavors.ExtractFlavors)
+		return all, fail(err, "listing flavors")
+	})
 	if err != nil {
 		return nil, err
 	}

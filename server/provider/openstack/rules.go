@@ -91,10 +91,7 @@ func read(r rules.SecGroupRule) rule {
 	} else if err != nil {
 		one.prefix = r.RemoteIPPrefix
 	}
-	if (one.protocol == "tcp" || one.protocol == "udp") && one.first == 1 && one.last == 65535 {
-		one.first, one.last = 0, 0 // the same as no ports
-	}
-	return one
+	return normal(one)
 }
 
 // difference returns the wanted rules that are missing, and the existing rules that are not wanted.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -40,24 +41,18 @@ type session struct {
 
 // open returns the session and logs in when there is none yet.
 func (p *Provider) open(ctx context.Context) (*session, error) {
-	select {
-	case p.signing <- struct{}{}:
-		defer func() { <-p.signing }()
-	case <-ctx.Done():
-		return nil, fail(ctx.Err(), "waiting to log in")
+	unlock, err := p.locks.Lock(ctx, loginLock)
+	if err != nil {
+		return nil, err
 	}
-	p.mu.Lock()
-	s, refusal, until := p.session, p.refusal, p.refusedUntil
-	p.mu.Unlock()
+	defer unlock()
 	switch {
-	case s != nil:
-		return s, nil
-	case refusal != nil && time.Now().Before(until):
-		return nil, refusal
+	case p.session != nil:
+		return p.session, nil
+	case p.refusal != nil && time.Now().Before(p.refusedUntil):
+		return nil, p.refusal
 	}
 	s, err := p.login(ctx)
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.session, p.refusal = s, nil
 	if provider.KindOf(err) == provider.Unauthorized {
 		p.refusal, p.refusedUntil = err, time.Now().Add(refusalTime)
@@ -145,7 +140,7 @@ func (p *Provider) negotiate(ctx context.Context, s *session) error {
 	if supported.MaxMajor != 2 || minor < supported.MinMinor {
 		return nil
 	}
-	s.compute.Microversion = "2." + itoa(minor)
+	s.compute.Microversion = "2." + strconv.Itoa(minor)
 	s.tags, s.volumeTypes = minor >= tagsMinor, minor >= wantedMinor
 	return nil
 }

@@ -32,8 +32,8 @@ func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 
 // alone waits for any launch of the machine, takes its lock and returns the session.
 func (p *Provider) alone(ctx context.Context, machineID string) (s *session, unlock func(), err error) {
-	if unlock, err = p.launches.lock(ctx, machineID); err != nil {
-		return nil, nil, fail(err, "waiting for a launch of the machine")
+	if unlock, err = p.locks.Lock(ctx, machineID); err != nil {
+		return nil, nil, err
 	}
 	if s, err = p.open(ctx); err != nil {
 		unlock()

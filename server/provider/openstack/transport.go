@@ -3,7 +3,6 @@ package openstack
 import (
 	"cmp"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/server/provider"
@@ -23,7 +22,7 @@ type limited struct {
 }
 
 func (l limited) RoundTrip(r *http.Request) (*http.Response, error) {
-	if err := l.limiter.Wait(r.Context(), class(r)); err != nil {
+	if err := l.limiter.Wait(r.Context(), ""); err != nil {
 		if r.Body != nil {
 			_ = r.Body.Close() // required of a RoundTripper
 		}
@@ -34,16 +33,4 @@ func (l limited) RoundTrip(r *http.Request) (*http.Response, error) {
 		l.limiter.Throttled(cmp.Or(retryAfter(response.Header), defaultBackoff))
 	}
 	return response, err
-}
-
-// class is the method and the kind of thing, as "POST servers".
-func class(r *http.Request) string {
-	for part := range strings.SplitSeq(r.URL.Path, "/") {
-		switch part {
-		case "servers", "ports", "security-groups", "security-group-rules", "floatingips", "networks", "subnets", "images",
-			"flavors", "limits", "volumes", "tokens":
-			return r.Method + " " + part
-		}
-	}
-	return r.Method
 }

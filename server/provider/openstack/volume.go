@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/blockstorage/v3/volumes"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
@@ -99,7 +100,7 @@ func (p *Provider) signVolumes(ctx context.Context, s *session, machineID string
 			if !main || server.LaunchedAt.IsZero() {
 				number = 0 // the slot does not need its data
 			}
-			metadata[keyPool], metadata[keySlot], metadata[keyDisk] = server.Metadata[keyPool], server.Metadata[keySlot], itoa(number)
+			metadata[keyPool], metadata[keySlot], metadata[keyDisk] = server.Metadata[keyPool], server.Metadata[keySlot], strconv.Itoa(number)
 		}
 		_, err := volumes.Update(ctx, s.volume, volume.ID, volumes.UpdateOpts{Metadata: metadata}).Extract()
 		if err := absentOr(err, "marking volume "+volume.ID); err != nil {

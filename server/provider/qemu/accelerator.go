@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -84,15 +85,9 @@ func kvmPossible(root fs.FS) (possible bool, why string) {
 func hasFlag(cpuinfo, flag string) bool {
 	for line := range strings.Lines(cpuinfo) {
 		name, flags, _ := strings.Cut(line, ":")
-		if strings.TrimSpace(name) != "flags" {
-			continue
+		if strings.TrimSpace(name) == "flags" {
+			return slices.Contains(strings.Fields(flags), flag)
 		}
-		for f := range strings.FieldsSeq(flags) {
-			if f == flag {
-				return true
-			}
-		}
-		return false
 	}
 	return false
 }

@@ -79,9 +79,7 @@ func (c *Config) complete() error {
 }
 
 // Capabilities implements provider.Provider.
-func (p *Provider) Capabilities() provider.Capabilities {
-	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
-}
+func (p *Provider) Capabilities() provider.Capabilities { return host.Capabilities() }
 
 // EnsureNetwork implements provider.Provider.
 func (p *Provider) EnsureNetwork(ctx context.Context, object *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
@@ -117,15 +115,9 @@ func (p *Provider) Run(ctx context.Context) error {
 		}
 	})
 	running.Go(func() {
-		for tick := time.NewTicker(trimInterval); ; {
-			select {
-			case <-ctx.Done():
-				tick.Stop()
-				return
-			case <-tick.C:
-				if err := p.trimConsoles(); err != nil {
-					p.log.WarnContext(ctx, "cannot bound the console logs", "error", err)
-				}
+		for provider.Sleep(ctx, trimInterval) == nil {
+			if err := p.trimConsoles(); err != nil {
+				p.log.WarnContext(ctx, "cannot trim the console logs", "error", err)
 			}
 		}
 	})

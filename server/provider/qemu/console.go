@@ -14,22 +14,17 @@ import (
 
 const (
 	consoleFile = "console.log"
-	// consoleLimit bounds Console's answer, and what is kept of a log that was bounded, in bytes.
-	consoleLimit = 64 << 10
 	// logLimit is the size in bytes at which a console log is trimmed. Logs are not trimmed while no server runs.
 	logLimit = 1 << 20
 )
 
 // Console implements provider.Provider: the end of what the machine wrote to its serial port, running or not.
 func (p *Provider) Console(_ context.Context, machineID, _ string) (string, error) {
-	if !host.ValidID(machineID) {
-		return "", provider.Errorf(provider.NotFound, "no machine %q", machineID)
-	}
 	dir := p.machines.Path(machineID)
-	if _, err := os.Stat(dir); err != nil {
+	if _, err := os.Stat(dir); !host.ValidID(machineID) || err != nil {
 		return "", provider.Errorf(provider.NotFound, "no machine %q", machineID)
 	}
-	text, err := files.Tail(dir, consoleFile, consoleLimit)
+	text, err := files.Tail(dir, consoleFile, provider.ConsoleLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", provider.Errorf(provider.Unknown, "cannot read the console of machine %s: %w", machineID, err)
 	}
@@ -50,8 +45,8 @@ func trim(path string) error {
 	if err != nil || info.Size() <= logLimit {
 		return errors.Join(err, f.Close())
 	}
-	end := make([]byte, consoleLimit)
-	if _, err := f.ReadAt(end, info.Size()-consoleLimit); err != nil {
+	end := make([]byte, provider.ConsoleLimit)
+	if _, err := f.ReadAt(end, info.Size()-provider.ConsoleLimit); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	err = f.Truncate(0)

@@ -96,20 +96,7 @@ func makeKept(ctx context.Context, path string, size int64) error {
 	if err := create(ctx, path, size); err != nil {
 		return err
 	}
-	return files.SyncDir(filepath.Dir(path))
-}
-
-// checkKept refuses a request that asks for disks that it does not describe.
-func checkKept(request *provisionrv1.LaunchRequest) error {
-	if len(request.GetKeptDisks()) > 0 && !host.ValidID(request.GetSlot()) {
-		return fmt.Errorf("slot %q cannot have disks of its own", request.GetSlot())
-	}
-	for _, n := range request.GetKeptDisks() {
-		if n < 1 || int(n) > len(request.GetHardware().GetDisks()) {
-			return fmt.Errorf("there is no disk %d to keep", n)
-		}
-	}
-	return nil
+	return files.Sync(filepath.Dir(path))
 }
 
 // KeptDisks implements provider.DiskKeeper.

@@ -230,7 +230,7 @@ func TestTrim(t *testing.T) {
 		}
 		want := content
 		if len(content) > logLimit {
-			want = content[len(content)-consoleLimit:]
+			want = content[len(content)-provider.ConsoleLimit:]
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != want {
 			t.Errorf("of %d bytes %d were kept, %v", len(content), len(got), err)

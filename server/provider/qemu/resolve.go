@@ -1,6 +1,7 @@
 package qemu
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -65,7 +66,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if url := w.GetImage().GetUrl(); url != "" {
 		c.Image, c.ImageName = w.GetImage().GetSha256(), redact(url)
 	} else {
-		release, _ := rootfs.Find(w.GetOs())
+		release, _ := rootfs.Find(w.GetOs().GetDistribution(), w.GetOs().GetRelease())
 		c.Image, c.ImageName = "debian-"+release.Number, "Debian "+release.Number+" from its packages"
 	}
 	running, err := p.running(w.GetPool())
@@ -129,7 +130,7 @@ func wanted(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.Op
 		if i.GetId() != "" || i.GetName() != "" || i.GetFamily() != "" || i.GetParameter() != "" {
 			return refuse("the image must be given by url and sha256")
 		}
-		if _, ok := rootfs.Find(os); !ok {
+		if _, ok := rootfs.Find(os.GetDistribution(), os.GetRelease()); !ok {
 			return refuse("without an image of your own, by url and sha256, machines run %s, not %s %s", rootfs.Offered(), os.GetDistribution(), os.GetRelease())
 		}
 		return nil
@@ -140,19 +141,9 @@ func wanted(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.Op
 	return nil
 }
 
-func cpus(h *provisionrv1.Hardware) uint32 {
-	if h.GetCpus() > 0 {
-		return h.GetCpus()
-	}
-	return defaultCPUs()
-}
+func cpus(h *provisionrv1.Hardware) uint32 { return cmp.Or(h.GetCpus(), defaultCPUs()) }
 
-func memory(h *provisionrv1.Hardware) uint32 {
-	if h.GetMemoryMib() > 0 {
-		return h.GetMemoryMib()
-	}
-	return defaultMemoryMiB
-}
+func memory(h *provisionrv1.Hardware) uint32 { return cmp.Or(h.GetMemoryMib(), defaultMemoryMiB) }
 
 // running counts the machines of a pool.
 func (p *Provider) running(pool string) (int64, error) {
@@ -180,19 +171,14 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	refuse := func(format string, args ...any) (*order, error) {
 		return nil, provider.Errorf(provider.Invalid, "cannot launch machine "+id+": "+format, args...)
 	}
-	switch {
-	case !host.ValidID(id):
-		return refuse("invalid id %q", id)
-	case request.GetClusterId() != p.config.ClusterID:
-		return refuse("it is of cluster %q, not %q", request.GetClusterId(), p.config.ClusterID)
-	case len(launch.UserData) > p.Capabilities().UserDataLimit:
-		return refuse("%d bytes of user-data", len(launch.UserData))
+	if err := p.config.CheckLaunch(launch); err != nil {
+		return nil, err
 	}
 	if err := wanted(request.GetHardware(), request.GetImage(), request.GetOs()); err != nil {
 		return refuse("%w", err)
 	}
-	if err := checkKept(request); err != nil {
-		return refuse("%w", err)
+	if len(request.GetKeptDisks()) > 0 && !host.ValidID(request.GetSlot()) {
+		return refuse("slot %q cannot have disks of its own", request.GetSlot())
 	}
 	if err := image.Tools(); err != nil {
 		return nil, host.Unknown("cannot launch machine "+id+": %w", err)
@@ -236,7 +222,7 @@ func (o *order) fits() error {
 // ensureImage returns the image to boot from, building or downloading it when needed.
 func (p *Provider) ensureImage(ctx context.Context, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) (image.Image, error) {
 	if i.GetUrl() == "" {
-		release, _ := rootfs.Find(os) // validated by checkSupported
+		release, _ := rootfs.Find(os.GetDistribution(), os.GetRelease()) // validated by checkSupported
 		return p.builder.Ensure(ctx, release)
 	}
 	found, err := p.fetcher.Ensure(ctx, image.Source{URL: i.GetUrl(), SHA256: i.GetSha256()})

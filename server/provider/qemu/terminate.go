@@ -19,5 +19,5 @@ func (p *Provider) destroy(ctx context.Context, id string) error {
 // kept disks remain. It is idempotent. No server may be running.
 func (p *Provider) Cleanup(ctx context.Context) error {
 	_ = os.Remove(filepath.Join(p.config.DataDir, keptDir)) // fails unless it is empty
-	return p.machines.Cleanup(ctx, p.scope, p.networks, func(ctx context.Context, id string) error { return p.Terminate(ctx, id, "") })
+	return p.machines.Cleanup(ctx, p.scope, p.networks, p.destroy)
 }

@@ -67,12 +67,34 @@ type client struct {
 
 func (c *client) Capabilities() provider.Capabilities { return c.capabilities }
 
-func (c *client) service(ctx context.Context) (memberv1.ProviderServiceClient, error) {
+func (c *client) service() memberv1.ProviderServiceClient {
+	return memberv1.NewProviderServiceClient(c)
+}
+
+// Invoke implements grpc.ClientConnInterface. It connects to the owner and converts failures to provider errors.
+func (c *client) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	conn, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+	return provider.FromRPC(conn.Invoke(ctx, method, request, response, options...))
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (c *client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	conn, err := c.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return conn.NewStream(ctx, desc, method, options...)
+}
+
+func (c *client) connect(ctx context.Context) (*grpc.ClientConn, error) {
 	conn, err := c.conns.Conn(ctx, c.owner)
 	if err != nil {
 		return nil, provider.Errorf(provider.Unknown, "cannot reach %s, the owner of provider %s: %w", c.owner, c.name, err)
 	}
-	return memberv1.NewProviderServiceClient(conn), nil
+	return conn, nil
 }
 
 func (c *client) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
@@ -80,15 +102,12 @@ func (c *client) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 		// Cancel the stream if the caller stops early.
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		service, err := c.service(ctx)
-		if err != nil {
-			yield(provider.Instance{}, err)
-			return
-		}
-		stream, err := service.List(ctx, &memberv1.ListRequest{Provider: c.name})
+		stream, err := c.service().List(ctx, &memberv1.ListRequest{Provider: c.name})
 		for err == nil {
 			var m *memberv1.Instance
-			if m, err = stream.Recv(); err != nil {
+			if m, err = stream.Recv(); errors.Is(err, io.EOF) {
+				return
+			} else if err != nil {
 				break
 			}
 			var i provider.Instance
@@ -96,73 +115,39 @@ func (c *client) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 				return
 			}
 		}
-		if !errors.Is(err, io.EOF) {
-			yield(provider.Instance{}, provider.FromRPC(err))
-		}
+		yield(provider.Instance{}, provider.FromRPC(err))
 	}
 }
 
 func (c *client) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
-	service, err := c.service(ctx)
+	m, err := c.service().Launch(ctx, &memberv1.LaunchRequest{Provider: c.name, Request: r.Request, UserData: r.UserData})
 	if err != nil {
 		return provider.Instance{}, err
-	}
-	m, err := service.Launch(ctx, &memberv1.LaunchRequest{Provider: c.name, Request: r.Request, UserData: r.UserData})
-	if err != nil {
-		return provider.Instance{}, provider.FromRPC(err)
 	}
 	return decode(m)
 }
 
 func (c *client) Terminate(ctx context.Context, machineID, providerID string) error {
-	service, err := c.service(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = service.Terminate(ctx, &memberv1.TerminateRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
-	return provider.FromRPC(err)
+	_, err := c.service().Terminate(ctx, &memberv1.TerminateRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
+	return err
 }
 
 func (c *client) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
-	service, err := c.service(ctx)
-	if err != nil {
-		return nil, err
-	}
-	offer, err := service.Resolve(ctx, &memberv1.ResolveRequest{Provider: c.name, Wish: wish})
-	if err != nil {
-		return nil, provider.FromRPC(err)
-	}
-	return offer, nil
+	return c.service().Resolve(ctx, &memberv1.ResolveRequest{Provider: c.name, Wish: wish})
 }
 
 func (c *client) Prune(ctx context.Context, machineID, keep string) error {
-	service, err := c.service(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = service.Prune(ctx, &memberv1.PruneRequest{Provider: c.name, MachineId: machineID, Keep: keep})
-	return provider.FromRPC(err)
+	_, err := c.service().Prune(ctx, &memberv1.PruneRequest{Provider: c.name, MachineId: machineID, Keep: keep})
+	return err
 }
 
 func (c *client) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	service, err := c.service(ctx)
-	if err != nil {
-		return "", err
-	}
-	r, err := service.Console(ctx, &memberv1.ConsoleRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
-	return r.GetConsole(), provider.FromRPC(err)
+	r, err := c.service().Console(ctx, &memberv1.ConsoleRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
+	return r.GetConsole(), err
 }
 
 func (c *client) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	service, err := c.service(ctx)
-	if err != nil {
-		return nil, err
-	}
-	spec, err := service.EnsureNetwork(ctx, &memberv1.EnsureNetworkRequest{Provider: c.name, Network: n})
-	if err != nil {
-		return nil, provider.FromRPC(err)
-	}
-	return spec, nil
+	return c.service().EnsureNetwork(ctx, &memberv1.EnsureNetworkRequest{Provider: c.name, Network: n})
 }
 
 func decode(m *memberv1.Instance) (provider.Instance, error) {

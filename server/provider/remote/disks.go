@@ -15,10 +15,7 @@ func (s *Server) KeptDisks(ctx context.Context, r *memberv1.KeptDisksRequest) (*
 		return nil, err
 	}
 	disks, err := provider.KeptDisks(ctx, p, r.GetSlot())
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.KeptDisksResponse{Disks: disks}, nil
+	return &memberv1.KeptDisksResponse{Disks: disks}, kinded(err)
 }
 
 // DeleteKeptDisk deletes a kept disk of a provider that runs here.
@@ -31,28 +28,17 @@ func (s *Server) DeleteKeptDisk(ctx context.Context, r *memberv1.DeleteKeptDiskR
 	if !ok {
 		return nil, provider.Errorf(provider.Invalid, "provider %s keeps no disks", r.GetProvider())
 	}
-	if err := keeper.DeleteKeptDisk(ctx, r.GetId()); err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.DeleteKeptDiskResponse{}, nil
+	return &memberv1.DeleteKeptDiskResponse{}, kinded(keeper.DeleteKeptDisk(ctx, r.GetId()))
 }
 
 // KeptDisks implements provider.DiskKeeper. An owner whose provider keeps no disks answers none.
 func (c *client) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
-	service, err := c.service(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r, err := service.KeptDisks(ctx, &memberv1.KeptDisksRequest{Provider: c.name, Slot: slot})
-	return r.GetDisks(), provider.FromRPC(err)
+	r, err := c.service().KeptDisks(ctx, &memberv1.KeptDisksRequest{Provider: c.name, Slot: slot})
+	return r.GetDisks(), err
 }
 
 // DeleteKeptDisk implements provider.DiskKeeper.
 func (c *client) DeleteKeptDisk(ctx context.Context, id string) error {
-	service, err := c.service(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = service.DeleteKeptDisk(ctx, &memberv1.DeleteKeptDiskRequest{Provider: c.name, Id: id})
-	return provider.FromRPC(err)
+	_, err := c.service().DeleteKeptDisk(ctx, &memberv1.DeleteKeptDiskRequest{Provider: c.name, Id: id})
+	return err
 }

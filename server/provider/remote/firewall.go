@@ -31,10 +31,7 @@ func (s *Server) EnsureFirewall(ctx context.Context, r *memberv1.FirewallRequest
 	if err != nil {
 		return nil, err
 	}
-	if err := groups.EnsureFirewall(ctx, firewall); err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.EnsureFirewallResponse{}, nil
+	return &memberv1.EnsureFirewallResponse{}, kinded(groups.EnsureFirewall(ctx, firewall))
 }
 
 // PlanFirewall says what EnsureFirewall would do on this host.
@@ -48,10 +45,7 @@ func (s *Server) PlanFirewall(ctx context.Context, r *memberv1.FirewallRequest) 
 		return nil, err
 	}
 	lines, err := groups.PlanFirewall(ctx, firewall)
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.PlanFirewallResponse{Lines: lines}, nil
+	return &memberv1.PlanFirewallResponse{Lines: lines}, kinded(err)
 }
 
 // Firewalls lists the groups on this host.
@@ -61,10 +55,7 @@ func (s *Server) Firewalls(ctx context.Context, r *memberv1.FirewallsRequest) (*
 		return nil, err
 	}
 	pools, err := groups.Firewalls(ctx)
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.FirewallsResponse{Pools: pools}, nil
+	return &memberv1.FirewallsResponse{Pools: pools}, kinded(err)
 }
 
 // DeleteFirewall deletes a group on this host.
@@ -73,49 +64,30 @@ func (s *Server) DeleteFirewall(ctx context.Context, r *memberv1.DeleteFirewallR
 	if err != nil {
 		return nil, err
 	}
-	if err := groups.DeleteFirewall(ctx, r.GetPool()); err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.DeleteFirewallResponse{}, nil
+	return &memberv1.DeleteFirewallResponse{}, kinded(groups.DeleteFirewall(ctx, r.GetPool()))
 }
 
 // grouped is a client of a provider with firewall groups.
 type grouped struct{ *client }
 
 func (c grouped) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	service, err := c.service(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = service.EnsureFirewall(ctx, encodeFirewall(c.name, f))
-	return provider.FromRPC(err)
+	_, err := c.service().EnsureFirewall(ctx, encodeFirewall(c.name, f))
+	return err
 }
 
 func (c grouped) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
-	service, err := c.service(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r, err := service.PlanFirewall(ctx, encodeFirewall(c.name, f))
-	return r.GetLines(), provider.FromRPC(err)
+	r, err := c.service().PlanFirewall(ctx, encodeFirewall(c.name, f))
+	return r.GetLines(), err
 }
 
 func (c grouped) Firewalls(ctx context.Context) ([]string, error) {
-	service, err := c.service(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r, err := service.Firewalls(ctx, &memberv1.FirewallsRequest{Provider: c.name})
-	return r.GetPools(), provider.FromRPC(err)
+	r, err := c.service().Firewalls(ctx, &memberv1.FirewallsRequest{Provider: c.name})
+	return r.GetPools(), err
 }
 
 func (c grouped) DeleteFirewall(ctx context.Context, pool string) error {
-	service, err := c.service(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = service.DeleteFirewall(ctx, &memberv1.DeleteFirewallRequest{Provider: c.name, Pool: pool})
-	return provider.FromRPC(err)
+	_, err := c.service().DeleteFirewall(ctx, &memberv1.DeleteFirewallRequest{Provider: c.name, Pool: pool})
+	return err
 }
 
 func encodeFirewall(name string, f provider.Firewall) *memberv1.FirewallRequest {

@@ -48,10 +48,7 @@ func (s *Server) Launch(ctx context.Context, r *memberv1.LaunchRequest) (*member
 		return nil, err
 	}
 	instance, err := p.Launch(ctx, provider.LaunchRequest{Request: r.GetRequest(), UserData: r.GetUserData()})
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return encode(instance), nil
+	return encode(instance), kinded(err)
 }
 
 // Terminate terminates on this host.
@@ -60,10 +57,7 @@ func (s *Server) Terminate(ctx context.Context, r *memberv1.TerminateRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if err := p.Terminate(ctx, r.GetMachineId(), r.GetProviderId()); err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.TerminateResponse{}, nil
+	return &memberv1.TerminateResponse{}, kinded(p.Terminate(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
 // Resolve resolves a wish on this host.
@@ -73,10 +67,7 @@ func (s *Server) Resolve(ctx context.Context, r *memberv1.ResolveRequest) (*prov
 		return nil, err
 	}
 	offer, err := p.Resolve(ctx, r.GetWish())
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return offer, nil
+	return offer, kinded(err)
 }
 
 // Prune deletes duplicates on this host.
@@ -85,10 +76,7 @@ func (s *Server) Prune(ctx context.Context, r *memberv1.PruneRequest) (*memberv1
 	if err != nil {
 		return nil, err
 	}
-	if err := p.Prune(ctx, r.GetMachineId(), r.GetKeep()); err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.PruneResponse{}, nil
+	return &memberv1.PruneResponse{}, kinded(p.Prune(ctx, r.GetMachineId(), r.GetKeep()))
 }
 
 // Console reads the console on this host.
@@ -98,10 +86,7 @@ func (s *Server) Console(ctx context.Context, r *memberv1.ConsoleRequest) (*memb
 		return nil, err
 	}
 	text, err := p.Console(ctx, r.GetMachineId(), r.GetProviderId())
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return &memberv1.ConsoleResponse{Console: text}, nil
+	return &memberv1.ConsoleResponse{Console: text}, kinded(err)
 }
 
 // EnsureNetwork makes a network usable on this host.
@@ -111,14 +96,14 @@ func (s *Server) EnsureNetwork(ctx context.Context, r *memberv1.EnsureNetworkReq
 		return nil, err
 	}
 	spec, err := p.EnsureNetwork(ctx, r.GetNetwork())
-	if err != nil {
-		return nil, kinded(err)
-	}
-	return spec, nil
+	return spec, kinded(err)
 }
 
 // kinded gives every error a kind that crosses RPC.
 func kinded(err error) error {
+	if err == nil {
+		return nil
+	}
 	return &provider.Error{Kind: provider.KindOf(err), Message: err.Error(), After: provider.AfterOf(err), Err: err}
 }
 

@@ -92,15 +92,7 @@ func (p *Provider) call(ctx context.Context, op, machineID string, act func() er
 }
 
 func wait(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		timer := time.NewTimer(d)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
-	}
-	if err := ctx.Err(); err != nil {
+	if err := provider.Sleep(ctx, d); err != nil {
 		return provider.Errorf(provider.Unknown, "the call was cut off: %w", err)
 	}
 	return nil

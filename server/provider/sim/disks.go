@@ -40,9 +40,6 @@ func (c *Cloud) free(cluster string, r *provisionrv1.LaunchRequest) error {
 		}
 	}
 	for _, n := range r.GetKeptDisks() {
-		if n < 1 || int(n) > len(r.GetHardware().GetDisks()) {
-			return provider.Errorf(provider.Invalid, "the request has no disk %d to keep", n)
-		}
 		d := c.disks[diskKey{cluster, r.GetSlot(), n}]
 		if d == nil {
 			continue

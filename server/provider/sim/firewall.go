@@ -65,23 +65,21 @@ type change struct {
 }
 
 func (p *Provider) compare(ctx context.Context, f provider.Firewall) (d change, err error) {
-	if _, err := p.ensured(f); err != nil {
+	if f.ClusterID != p.cluster || f.Pool == "" {
+		return d, provider.Errorf(provider.Invalid, "firewall of pool %q does not belong to cluster %s", f.Pool, p.cluster)
+	}
+	if _, _, err := p.cloud.network(f.Network.GetSpec().GetId()); err != nil {
 		return d, err
 	}
 	err = p.call(ctx, opGroups, "", func() error {
 		var present []provider.FirewallRule
 		if g := p.cloud.groups[groupKey{p.cluster, f.Pool}]; g != nil {
 			present = g.rules
-		} else {
-			d.create = append(d.create, f.Pool)
 		}
+		d.create = slices.DeleteFunc(f.Pools(), func(pool string) bool { return p.cloud.groups[groupKey{p.cluster, pool}] != nil })
 		for _, rule := range f.Rules {
 			if !slices.Contains(present, rule) {
 				d.add = append(d.add, rule)
-			}
-			named := groupKey{p.cluster, rule.Pool}
-			if rule.Pool != "" && p.cloud.groups[named] == nil && !slices.Contains(d.create, rule.Pool) {
-				d.create = append(d.create, rule.Pool)
 			}
 		}
 		for _, rule := range present {
@@ -92,15 +90,6 @@ func (p *Provider) compare(ctx context.Context, f provider.Firewall) (d change, 
 		return nil
 	})
 	return d, err
-}
-
-// ensured checks what the caller says.
-func (p *Provider) ensured(f provider.Firewall) (provider.Firewall, error) {
-	if f.ClusterID != p.cluster || f.Pool == "" {
-		return f, provider.Errorf(provider.Invalid, "firewall of pool %q is not of cluster %s", f.Pool, p.cluster)
-	}
-	_, _, err := p.cloud.network(f.Network.GetSpec().GetId())
-	return f, err
 }
 
 // EnsureFirewall implements provider.FirewallGroups: a call to look, one to make each group, one to add and one to remove.

@@ -18,8 +18,6 @@ import (
 const (
 	// maxEnded is how many terminated machines' tokens are remembered.
 	maxEnded = 1 << 17
-	// maxConsole bounds a machine's console, in bytes.
-	maxConsole = 64 << 10
 	// noticeBefore is how long before a spot machine is taken back its notice shows (EC2: two minutes).
 	noticeBefore = 2 * time.Minute
 )
@@ -105,7 +103,7 @@ func (c *Cloud) live(ctx context.Context, i *Instance, m Machine) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i.Console += fmt.Sprintf("the machine halted: %v\n", err)
-	i.Console = i.Console[max(0, len(i.Console)-maxConsole):]
+	i.Console = i.Console[max(0, len(i.Console)-provider.ConsoleLimit):]
 	i.State = provider.Stopped
 }
 

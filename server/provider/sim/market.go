@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path"
 	"slices"
@@ -66,11 +67,7 @@ func (c *Cloud) network(id string) (string, netip.Prefix, error) {
 	if prefix, ok := all[id]; ok {
 		return id, prefix, nil
 	}
-	var names []string
-	for name := range all {
-		names = append(names, name)
-	}
-	return "", netip.Prefix{}, unknown("network", id, names)
+	return "", netip.Prefix{}, unknown("network", id, slices.Collect(maps.Keys(all)))
 }
 
 // unknown returns the Invalid error for a name that does not exist, with suggestions.
@@ -185,15 +182,8 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if g := c.groups[groupKey{w.GetClusterId(), w.GetPool()}]; g != nil {
 		groups = []string{g.id}
 	}
-	markets := []bool{false}
-	switch {
-	case w.GetSpot().GetFallback():
-		markets = []bool{true, false}
-	case w.GetSpot() != nil:
-		markets = []bool{true}
-	}
 	offer := &provisionrv1.Offer{}
-	for _, spot := range markets {
+	for _, spot := range provider.SpotOrder(w) {
 		for _, t := range types {
 			for _, zone := range in {
 				choice := &provisionrv1.Choice{

@@ -60,11 +60,8 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 // each kept disk with a separate call.
 func (p *Provider) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
 	id := r.Request.GetMachineId()
-	switch {
-	case id == "":
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "the request names no machine")
-	case len(r.UserData) > p.Capabilities().UserDataLimit:
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "user-data has %d bytes, more than %d", len(r.UserData), p.Capabilities().UserDataLimit)
+	if err := r.Check(p.Capabilities().UserDataLimit); err != nil {
+		return provider.Instance{}, err
 	}
 	if len(r.Request.GetKeptDisks()) > 0 || r.Request.GetPublicAddress() != "" {
 		if err := p.call(ctx, opDisks, id, func() error { return p.cloud.free(p.cluster, r.Request) }); err != nil {

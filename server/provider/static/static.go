@@ -81,11 +81,8 @@ func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionr
 // Launch implements provider.Provider: it answers at once with a machine that waits to be adopted.
 func (p *Provider) Launch(_ context.Context, r provider.LaunchRequest) (provider.Instance, error) {
 	id := r.Request.GetMachineId()
-	switch {
-	case id == "":
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "the request names no machine")
-	case len(r.UserData) > userDataLimit:
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "user-data has %d bytes, more than %d", len(r.UserData), userDataLimit)
+	if err := r.Check(userDataLimit); err != nil {
+		return provider.Instance{}, err
 	}
 	for m := range p.config.Machines() {
 		if m.GetMetadata().GetName() != id {

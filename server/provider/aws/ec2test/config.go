@@ -1,6 +1,9 @@
 package ec2test
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Config of a [Server]. The zero value is a server without lag, limits or faults, whose instances start and end at once.
 type Config struct {
@@ -38,27 +41,14 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	def := func(s *string, v string) {
-		if *s == "" {
-			*s = v
-		}
-	}
-	def(&c.Region, "eu-central-1")
-	def(&c.Account, "123456789012")
+	c.Region = cmp.Or(c.Region, "eu-central-1")
+	c.Account = cmp.Or(c.Account, "123456789012")
 	if c.AccessKeyID == "" {
 		c.AccessKeyID, c.SecretAccessKey = "AKIAEC2TESTEC2TEST00", "ec2test/not+a+real+secret+access+key0000"
 	}
-	if c.TerminatedFor == 0 {
-		c.TerminatedFor = time.Hour
-	}
-	if c.TokenLife == 0 {
-		c.TokenLife = 24 * time.Hour
-	}
-	if c.VCPUs == 0 {
-		c.VCPUs = 100_000
-	}
-	if c.SpotVCPUs == 0 {
-		c.SpotVCPUs = c.VCPUs
-	}
+	c.TerminatedFor = cmp.Or(c.TerminatedFor, time.Hour)
+	c.TokenLife = cmp.Or(c.TokenLife, 24*time.Hour)
+	c.VCPUs = cmp.Or(c.VCPUs, 100_000)
+	c.SpotVCPUs = cmp.Or(c.SpotVCPUs, c.VCPUs)
 	return c
 }

@@ -5,13 +5,9 @@ import (
 	"net/http"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/provisionr/provisionr/internal/memnet"
 )
-
-// New returns a server. It fails if the vendor's model cannot be read.
-func New(config Config) (*Server, error) { return newServer(config) }
 
 // Start makes a server that fails the test at its end if there was any violation.
 func Start(tb testing.TB, config Config) *Server {
@@ -124,44 +120,9 @@ func (s *Server) Errors() map[string]int {
 	return maps.Clone(s.errors)
 }
 
-// Instances returns all instances, including terminated ones, in launch order.
-func (s *Server) Instances() []Instance { return s.truthInstances() }
-
-// Groups returns the security groups that exist, by id.
-func (s *Server) Groups() []Group { return s.truthGroups() }
-
-// Volumes returns the volumes that exist, by id.
-func (s *Server) Volumes() []Volume { return s.truthVolumes() }
-
-// Interfaces returns the network interfaces that exist, by id.
-func (s *Server) Interfaces() []Interface { return s.truthInterfaces() }
-
-// InterruptSpot schedules the interruption of a spot instance. Its request is marked two minutes earlier, or now.
-func (s *Server) InterruptSpot(instanceID string, at time.Time) error {
-	return s.interruptSpot(instanceID, at)
-}
-
-// ScheduleMaintenance announces an event of an instance, as instance-retirement, instance-stop, system-reboot,
-// instance-reboot or system-maintenance, for a time. A retired instance terminates then.
-func (s *Server) ScheduleMaintenance(instanceID, code string, at time.Time) error {
-	return s.scheduleMaintenance(instanceID, code, at)
-}
-
-// Fail terminates an instance now, as a host failure would.
-func (s *Server) Fail(instanceID string) error { return s.fail(instanceID) }
-
-// SetConsole sets what an instance has written to its console.
-func (s *Server) SetConsole(instanceID, text string) error { return s.setConsole(instanceID, text) }
-
 // SetParameter sets a parameter of the parameter store.
 func (s *Server) SetParameter(name, value string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.parameters[name] = value
 }
-
-// AddImage adds an image and returns its id.
-func (s *Server) AddImage(image Image) string { return s.addImage(image) }
-
-// DeleteDefaultVPC makes the account one without a default VPC; its other VPC (name "other", 10.50.0.0/16) stays.
-func (s *Server) DeleteDefaultVPC() { s.deleteDefaultVPC() }

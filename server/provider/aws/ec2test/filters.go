@@ -92,6 +92,24 @@ func glob(pattern, text string) bool {
 	return text == ""
 }
 
+// byIDs returns the resources that a request names, each once, or all visible ones if it names none.
+func byIDs[T comparable](ids []string, get func(string) (T, *apiError), all []T, visible func(T) bool) ([]T, *apiError) {
+	if len(ids) == 0 {
+		return slices.DeleteFunc(slices.Clone(all), func(x T) bool { return !visible(x) }), nil
+	}
+	var found []T
+	for _, id := range ids {
+		x, refused := get(id)
+		if refused != nil {
+			return nil, refused
+		}
+		if !slices.Contains(found, x) {
+			found = append(found, x)
+		}
+	}
+	return found, nil
+}
+
 // page holds the paging parameters of a Describe action.
 type page struct {
 	Size  *int

@@ -1,6 +1,7 @@
 package ec2test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -11,7 +12,8 @@ type image struct {
 	location, root, snapshot string
 }
 
-func (s *Server) addImage(i Image) string {
+// AddImage adds an image and returns its id.
+func (s *Server) AddImage(i Image) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.putImage(i)
@@ -21,21 +23,13 @@ func (s *Server) putImage(i Image) string {
 	if i.ID == "" {
 		i.ID = s.newID("ami")
 	}
-	if i.Owner == "" {
-		i.Owner = s.config.Account
-	}
-	if i.Architecture == "" {
-		i.Architecture = "x86_64"
-	}
+	i.Owner = cmp.Or(i.Owner, s.config.Account)
+	i.Architecture = cmp.Or(i.Architecture, "x86_64")
 	if i.Created.IsZero() {
 		i.Created = time.Now()
 	}
-	if i.RootSize == 0 {
-		i.RootSize = 8
-	}
-	if i.State == "" {
-		i.State = "available"
-	}
+	i.RootSize = cmp.Or(i.RootSize, 8)
+	i.State = cmp.Or(i.State, "available")
 	root := "/dev/xvda"
 	if i.Owner == ownerUbuntu {
 		root = "/dev/sda1"
@@ -166,16 +160,9 @@ func describeImages(c *call, in *describeImagesIn) (any, *apiError) {
 	if len(in.ExecutableUsers) > 0 || in.IncludeDisabled {
 		return nil, c.wrong("UnsupportedOperation", "not implemented here: ExecutableUsers, IncludeDisabled")
 	}
-	var found []*image
-	for _, id := range in.ImageIds {
-		i, refused := c.image(id)
-		if refused != nil {
-			return nil, refused
-		}
-		found = append(found, i)
-	}
-	if len(in.ImageIds) == 0 {
-		found = slices.Clone(c.server.images)
+	found, refused := byIDs(in.ImageIds, c.image, c.server.images, func(*image) bool { return true })
+	if refused != nil {
+		return nil, refused
 	}
 	found = slices.DeleteFunc(found, func(i *image) bool {
 		// Deprecated images are listed for their owner, by id and on demand.

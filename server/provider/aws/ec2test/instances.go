@@ -309,24 +309,7 @@ func noInstance() *instance {
 
 // listed returns the instances that a request names, or all that are listed.
 func (c *call) listed(ids []string) ([]*instance, *apiError) {
-	var found []*instance
-	for _, id := range ids {
-		i, refused := c.instance(id)
-		if refused != nil {
-			return nil, refused
-		}
-		if !slices.Contains(found, i) {
-			found = append(found, i)
-		}
-	}
-	if len(ids) == 0 {
-		for _, i := range c.server.instances {
-			if c.server.state(i, c.seen) != "" {
-				found = append(found, i)
-			}
-		}
-	}
-	return found, nil
+	return byIDs(ids, c.instance, c.server.instances, func(i *instance) bool { return c.server.state(i, c.seen) != "" })
 }
 
 func describeInstances(c *call, in *describeInstancesIn) (any, *apiError) {

@@ -129,20 +129,9 @@ func describeInterfaces(c *call, in *describeInterfacesIn) (any, *apiError) {
 	if refused := c.checkFilters(in.Filters, c.interfaceAttr(&networkInterface{subnet: &subnet{vpc: new(vpc)}})); refused != nil {
 		return nil, refused
 	}
-	var found []*networkInterface
-	for _, id := range in.NetworkInterfaceIds {
-		n, refused := c.networkInterface(id)
-		if refused != nil {
-			return nil, refused
-		}
-		found = append(found, n)
-	}
-	if len(in.NetworkInterfaceIds) == 0 {
-		for _, n := range c.server.interfaces {
-			if n.existsAt(c.seen) {
-				found = append(found, n)
-			}
-		}
+	found, refused := byIDs(in.NetworkInterfaceIds, c.networkInterface, c.server.interfaces, func(n *networkInterface) bool { return n.existsAt(c.seen) })
+	if refused != nil {
+		return nil, refused
 	}
 	found = slices.DeleteFunc(found, func(n *networkInterface) bool { return !c.match(in.Filters, n.tags.at(c.seen), c.interfaceAttr(n)) })
 	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(n *networkInterface) string { return n.id })

@@ -255,7 +255,8 @@ func deleteInterface(c *call, in *deleteInterfaceIn) (any, *apiError) {
 	return done{true}, nil
 }
 
-func (s *Server) truthInterfaces() []Interface {
+// Interfaces returns the network interfaces that exist, by id.
+func (s *Server) Interfaces() []Interface {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()

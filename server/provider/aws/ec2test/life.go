@@ -107,7 +107,8 @@ func (s *Server) find(id string) (*instance, error) {
 	return nil, fmt.Errorf("no live instance %q", id)
 }
 
-func (s *Server) interruptSpot(id string, at time.Time) error {
+// InterruptSpot schedules the interruption of a spot instance. Its request is marked two minutes earlier, or now.
+func (s *Server) InterruptSpot(id string, at time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.find(id)
@@ -125,7 +126,9 @@ func (s *Server) interruptSpot(id string, at time.Time) error {
 	return nil
 }
 
-func (s *Server) scheduleMaintenance(id, code string, at time.Time) error {
+// ScheduleMaintenance announces an event of an instance, as instance-retirement, instance-stop, system-reboot,
+// instance-reboot or system-maintenance, for a time. A retired instance terminates then.
+func (s *Server) ScheduleMaintenance(id, code string, at time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.find(id)
@@ -142,7 +145,8 @@ func (s *Server) scheduleMaintenance(id, code string, at time.Time) error {
 	return nil
 }
 
-func (s *Server) fail(id string) error {
+// Fail terminates an instance now, as a host failure would.
+func (s *Server) Fail(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.find(id)
@@ -153,7 +157,8 @@ func (s *Server) fail(id string) error {
 	return nil
 }
 
-func (s *Server) setConsole(id, text string) error {
+// SetConsole sets what an instance has written to its console.
+func (s *Server) SetConsole(id, text string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.find(id)
@@ -180,7 +185,8 @@ func (s *Server) setCapacity(key capacityKey, n int) {
 	s.capacity[key] = n
 }
 
-func (s *Server) truthInstances() []Instance {
+// Instances returns all instances, including terminated ones, in launch order.
+func (s *Server) Instances() []Instance {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -213,7 +219,8 @@ func (s *Server) truthInstances() []Instance {
 	return out
 }
 
-func (s *Server) truthGroups() []Group {
+// Groups returns the security groups that exist, by id.
+func (s *Server) Groups() []Group {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()

@@ -59,7 +59,8 @@ func (s *Server) makeVPC(name, cidr string, subnets []string) {
 	s.makeDefaultGroup(v)
 }
 
-func (s *Server) deleteDefaultVPC() {
+// DeleteDefaultVPC makes the account one without a default VPC; its other VPC (name "other", 10.50.0.0/16) stays.
+func (s *Server) DeleteDefaultVPC() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.vpcs = slices.DeleteFunc(s.vpcs, func(v *vpc) bool { return v.standard })
@@ -188,18 +189,11 @@ func describeVpcs(c *call, in *describeVpcsIn) (any, *apiError) {
 	if refused := c.checkFilters(in.Filters, new(vpc).attr); refused != nil {
 		return nil, refused
 	}
-	found := c.server.vpcs
-	if len(in.VpcIds) > 0 {
-		found = nil
-		for _, id := range in.VpcIds {
-			v, refused := c.vpc(id)
-			if refused != nil {
-				return nil, refused
-			}
-			found = append(found, v)
-		}
+	found, refused := byIDs(in.VpcIds, c.vpc, c.server.vpcs, func(*vpc) bool { return true })
+	if refused != nil {
+		return nil, refused
 	}
-	found = slices.DeleteFunc(slices.Clone(found), func(v *vpc) bool { return !c.match(in.Filters, v.tags.at(c.seen), v.attr) })
+	found = slices.DeleteFunc(found, func(v *vpc) bool { return !c.match(in.Filters, v.tags.at(c.seen), v.attr) })
 	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(v *vpc) string { return v.id })
 	if refused != nil {
 		return nil, refused
@@ -280,18 +274,11 @@ func describeSubnets(c *call, in *describeSubnetsIn) (any, *apiError) {
 	if refused := c.checkFilters(in.Filters, (&subnet{vpc: new(vpc)}).attr); refused != nil {
 		return nil, refused
 	}
-	found := c.server.subnets
-	if len(in.SubnetIds) > 0 {
-		found = nil
-		for _, id := range in.SubnetIds {
-			n, refused := c.subnet(id)
-			if refused != nil {
-				return nil, refused
-			}
-			found = append(found, n)
-		}
+	found, refused := byIDs(in.SubnetIds, c.subnet, c.server.subnets, func(*subnet) bool { return true })
+	if refused != nil {
+		return nil, refused
 	}
-	found = slices.DeleteFunc(slices.Clone(found), func(n *subnet) bool { return !c.match(in.Filters, n.tags.at(c.seen), n.attr) })
+	found = slices.DeleteFunc(found, func(n *subnet) bool { return !c.match(in.Filters, n.tags.at(c.seen), n.attr) })
 	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(n *subnet) string { return n.id })
 	if refused != nil {
 		return nil, refused

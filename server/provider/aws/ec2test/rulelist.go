@@ -127,20 +127,9 @@ func describeRules(c *call, in *describeRulesIn) (any, *apiError) {
 	if refused := c.checkFilters(in.Filters, (&rule{group: new(group)}).attr); refused != nil {
 		return nil, refused
 	}
-	var found []*rule
-	for _, id := range in.SecurityGroupRuleIds {
-		r, refused := c.rule(id)
-		if refused != nil {
-			return nil, refused
-		}
-		found = append(found, r)
-	}
-	if len(in.SecurityGroupRuleIds) == 0 {
-		for _, r := range c.server.rules {
-			if r.existsAt(c.seen) {
-				found = append(found, r)
-			}
-		}
+	found, refused := byIDs(in.SecurityGroupRuleIds, c.rule, c.server.rules, func(r *rule) bool { return r.existsAt(c.seen) })
+	if refused != nil {
+		return nil, refused
 	}
 	found = slices.DeleteFunc(found, func(r *rule) bool { return !c.match(in.Filters, r.tags.at(c.seen), r.attr) })
 	found, next, refused := cutPage(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, func(r *rule) string { return r.id })

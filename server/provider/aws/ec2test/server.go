@@ -59,7 +59,8 @@ type Server struct {
 	ids          int
 }
 
-func newServer(config Config) (*Server, error) {
+// New returns a server. It fails if the vendor's model cannot be read.
+func New(config Config) (*Server, error) {
 	models, err := model.Load()
 	if err != nil {
 		return nil, err

@@ -188,20 +188,9 @@ func describeSpot(c *call, in *describeSpotIn) (any, *apiError) {
 	if refused := c.checkFilters(in.Filters, c.spotAttr(none)); refused != nil {
 		return nil, refused
 	}
-	var found []*spotRequest
-	for _, id := range in.SpotInstanceRequestIds {
-		r, refused := c.spotRequest(id)
-		if refused != nil {
-			return nil, refused
-		}
-		found = append(found, r)
-	}
-	if len(in.SpotInstanceRequestIds) == 0 {
-		for _, r := range c.server.spots {
-			if !c.seen.Before(r.created) {
-				found = append(found, r)
-			}
-		}
+	found, refused := byIDs(in.SpotInstanceRequestIds, c.spotRequest, c.server.spots, func(r *spotRequest) bool { return !c.seen.Before(r.created) })
+	if refused != nil {
+		return nil, refused
 	}
 	found = slices.DeleteFunc(found, func(r *spotRequest) bool { return !c.match(in.Filters, r.tags.at(c.seen), c.spotAttr(r)) })
 	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(r *spotRequest) string { return r.id })

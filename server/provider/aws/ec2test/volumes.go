@@ -314,20 +314,9 @@ func describeVolumes(c *call, in *describeVolumesIn) (any, *apiError) {
 	if refused := c.checkFilters(in.Filters, c.volumeAttr(new(volume))); refused != nil {
 		return nil, refused
 	}
-	var found []*volume
-	for _, id := range in.VolumeIds {
-		v, refused := c.volume(id)
-		if refused != nil {
-			return nil, refused
-		}
-		found = append(found, v)
-	}
-	if len(in.VolumeIds) == 0 {
-		for _, v := range c.server.volumes {
-			if v.existsAt(c.seen) {
-				found = append(found, v)
-			}
-		}
+	found, refused := byIDs(in.VolumeIds, c.volume, c.server.volumes, func(v *volume) bool { return v.existsAt(c.seen) })
+	if refused != nil {
+		return nil, refused
 	}
 	found = slices.DeleteFunc(found, func(v *volume) bool { return !c.match(in.Filters, v.tags.at(c.seen), c.volumeAttr(v)) })
 	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(v *volume) string { return v.id })
@@ -373,7 +362,8 @@ func deleteVolume(c *call, in *deleteVolumeIn) (any, *apiError) {
 	return done{true}, nil
 }
 
-func (s *Server) truthVolumes() []Volume {
+// Volumes returns the volumes that exist, by id.
+func (s *Server) Volumes() []Volume {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()

@@ -216,18 +216,18 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 	}
 	handler := map[string]func(*call) (any, *apiError){
 		"compute.instances.insert": s.insertInstance, "compute.instances.get": s.getInstance, "compute.instances.delete": s.deleteInstance,
-		"compute.instances.setLabels": s.setLabels, "compute.instances.getSerialPortOutput": s.serialPort, "compute.instances.bulkInsert": s.bulkInsert,
-		"compute.instances.list": s.listInstances, "compute.instances.aggregatedList": s.aggregateInstances,
+		"compute.instances.getSerialPortOutput": s.serialPort,
+		"compute.instances.list":                s.listInstances, "compute.instances.aggregatedList": s.aggregateInstances,
 		"compute.disks.get": s.getDisk, "compute.disks.list": s.listDisks, "compute.disks.aggregatedList": s.aggregateDisks, "compute.disks.delete": s.deleteDisk, "compute.disks.resize": s.resizeDisk,
 		"compute.zoneOperations.get": s.operation, "compute.globalOperations.get": s.operation,
 		"compute.firewalls.insert": s.insertFirewall, "compute.firewalls.patch": s.patchFirewall, "compute.firewalls.get": s.getFirewall,
 		"compute.firewalls.list": s.listFirewalls, "compute.firewalls.delete": s.deleteFirewall,
 		"compute.images.get": s.getImage, "compute.images.getFromFamily": s.imageFromFamily, "compute.images.list": s.listImages,
-		"compute.machineTypes.get": s.getMachineType, "compute.machineTypes.list": s.listMachineTypes, "compute.machineTypes.aggregatedList": s.aggregateMachineTypes,
-		"compute.diskTypes.get": s.getDiskType, "compute.diskTypes.list": s.listDiskTypes,
-		"compute.zones.list": s.listZones, "compute.zones.get": s.getZone, "compute.regions.get": s.getRegion, "compute.regions.list": s.listRegions,
+		"compute.machineTypes.get": s.getMachineType, "compute.machineTypes.list": s.listMachineTypes,
+		"compute.diskTypes.list": s.listDiskTypes,
+		"compute.zones.list":     s.listZones, "compute.regions.get": s.getRegion, "compute.regions.list": s.listRegions,
 		"compute.networks.get": s.getNetwork, "compute.networks.list": s.listNetworks,
-		"compute.subnetworks.get": s.getSubnetwork, "compute.subnetworks.list": s.listSubnetworks,
+		"compute.subnetworks.list":    s.listSubnetworks,
 		"compute.projects.getXpnHost": s.getHost, "compute.addresses.list": s.listAddresses,
 		"compute.resourcePolicies.get": s.getPolicy, "compute.resourcePolicies.list": s.listPolicies,
 	}[c.method.ID]
@@ -261,10 +261,6 @@ func (s *Server) places(c *call) *apiError {
 }
 
 func (s *Server) hasZone(zone string) bool {
-	for _, z := range s.zones {
-		if z.Name == zone {
-			return true
-		}
-	}
-	return false
+	_, ok := find(s.zones, s.link("zones/"+zone), zoneLink)
+	return ok
 }

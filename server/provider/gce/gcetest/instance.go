@@ -87,11 +87,6 @@ func (s *Server) aggregateInstances(c *call) (any, *apiError) {
 	return s.aggregate(c, "instanceAggregatedList", "instances", s.listed(c))
 }
 
-// bulkInsert is here to be refused: its instances share their metadata.
-func (s *Server) bulkInsert(*call) (any, *apiError) {
-	return nil, errorf(403, "forbidden", "bulkInsert is not enabled for this project")
-}
-
 func (s *Server) insertInstance(c *call) (any, *apiError) {
 	if o, failed := s.replay(c); o != nil || failed != nil {
 		return operationOf(o), failed
@@ -290,33 +285,6 @@ func (s *Server) remove(i *instance, now time.Time) {
 			disk.Users, disk.LastDetachTimestamp, disk.body = nil, now.Format(stamp), nil
 		}
 	}
-}
-
-func (s *Server) setLabels(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
-	}
-	i, failed := s.lookUp(c)
-	if failed != nil {
-		return nil, failed
-	}
-	var wanted compute.InstancesSetLabelsRequest
-	if failed := c.decode(&wanted); failed != nil {
-		return nil, failed
-	}
-	if wanted.LabelFingerprint != i.LabelFingerprint {
-		return nil, errorf(412, "conditionNotMet", "Labels fingerprint either invalid or resource labels have changed")
-	}
-	if failed := checkLabels("labels", wanted.Labels); failed != nil {
-		return nil, failed
-	}
-	o := s.start(c.now, "setLabels", "zones/"+i.zone, i.SelfLink, i.Id, c.query.Get("requestId"))
-	o.finish = func(time.Time) *opError {
-		i.set(func(x *compute.Instance) { x.Labels, x.LabelFingerprint = wanted.Labels, fingerprint(s.next()) })
-		return nil
-	}
-	s.remember(c, o)
-	return o.Operation, nil
 }
 
 // maxSerial is how much of the serial port's output is kept (instances.getSerialPortOutput).

@@ -1,7 +1,6 @@
 package gcetest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -180,7 +179,7 @@ func (s *Server) remember(c *call, o *operation) {
 	}
 }
 
-func (c *call) key() string { return cmp.Or(c.method.ID, "") + " " + c.url + " " + string(c.raw) }
+func (c *call) key() string { return c.method.ID + " " + c.url + " " + string(c.raw) }
 
 func (c *call) scope() string {
 	if zone := c.path["zone"]; zone != "" {

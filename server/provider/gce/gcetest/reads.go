@@ -70,16 +70,10 @@ func (s *Server) listMachineTypes(c *call) (any, *apiError) {
 	return below(s, c, "machineTypeList", s.machineTypes, typeLink)
 }
 
-func (s *Server) aggregateMachineTypes(c *call) (any, *apiError) {
-	return s.aggregate(c, "machineTypeAggregatedList", "machineTypes", entries(s.machineTypes, func(t *compute.MachineType) string { return "zones/" + t.Zone }))
-}
-
-func (s *Server) getDiskType(c *call) (any, *apiError) { return get(s, c, s.diskTypes, diskTypeLink) }
 func (s *Server) listDiskTypes(c *call) (any, *apiError) {
 	return below(s, c, "diskTypeList", s.diskTypes, diskTypeLink)
 }
 
-func (s *Server) getZone(c *call) (any, *apiError) { return get(s, c, s.zones, zoneLink) }
 func (s *Server) listZones(c *call) (any, *apiError) {
 	return below(s, c, "zoneList", s.zones, zoneLink)
 }
@@ -91,10 +85,6 @@ func (s *Server) listRegions(c *call) (any, *apiError) {
 func (s *Server) getNetwork(c *call) (any, *apiError) { return get(s, c, s.networks, networkLink) }
 func (s *Server) listNetworks(c *call) (any, *apiError) {
 	return below(s, c, "networkList", s.networks, networkLink)
-}
-
-func (s *Server) getSubnetwork(c *call) (any, *apiError) {
-	return get(s, c, s.subnetworks, subnetLink)
 }
 
 func (s *Server) listSubnetworks(c *call) (any, *apiError) {

@@ -84,7 +84,7 @@ func (b *Builder) Ensure(ctx context.Context, release rootfs.Release) (Image, er
 		return Image{}, fmt.Errorf("cannot build image: %w", errors.Join(err, os.RemoveAll(temp)))
 	}
 	i := b.image(release)
-	return i, errors.Join(os.Rename(temp, filepath.Dir(i.Path)), files.SyncDir(b.Dir))
+	return i, errors.Join(os.Rename(temp, filepath.Dir(i.Path)), files.Sync(b.Dir))
 }
 
 // build creates the disk and kernel in dir, then deletes the source tree.
@@ -107,10 +107,10 @@ func (b *Builder) build(ctx context.Context, dir string, release rootfs.Release)
 	if _, err := Run(ctx, "qemu-img", "convert", "-f", "raw", "-O", "qcow2", raw, disk); err != nil {
 		return err
 	}
-	if err := errors.Join(os.Remove(raw), copyFile(kernel, filepath.Join(dir, "vmlinuz")), syncFile(disk)); err != nil {
+	if err := errors.Join(os.Remove(raw), copyFile(kernel, filepath.Join(dir, "vmlinuz")), files.Sync(disk)); err != nil {
 		return err
 	}
-	return errors.Join(files.SyncDir(dir), os.RemoveAll(trees))
+	return errors.Join(files.Sync(dir), os.RemoveAll(trees))
 }
 
 func copyFile(from, to string) error {
@@ -125,12 +125,4 @@ func copyFile(from, to string) error {
 	}
 	_, err = io.Copy(out, in)
 	return errors.Join(err, out.Sync(), out.Close())
-}
-
-func syncFile(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

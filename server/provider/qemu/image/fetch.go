@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -75,7 +76,7 @@ func (f *Fetcher) Ensure(ctx context.Context, s Source) (Image, error) {
 	if _, err := f.open(ctx, part); err != nil {
 		return Image{}, errors.Join(err, os.Remove(part))
 	}
-	if err := errors.Join(os.Rename(part, path), files.SyncDir(f.Dir)); err != nil {
+	if err := errors.Join(os.Rename(part, path), files.Sync(f.Dir)); err != nil {
 		return Image{}, err
 	}
 	return f.open(ctx, path)
@@ -149,10 +150,7 @@ func seekStart(f *os.File) error {
 
 // copy appends in to out and sum, up to a total of MaxBytes.
 func (f *Fetcher) copy(out io.Writer, sum hash.Hash, in io.Reader, have int64) error {
-	limit := f.MaxBytes
-	if limit == 0 {
-		limit = defaultMaxBytes
-	}
+	limit := cmp.Or(f.MaxBytes, defaultMaxBytes)
 	for have <= limit {
 		n, err := io.CopyN(io.MultiWriter(out, sum), in, min(progressStep, limit+1-have))
 		have += n
@@ -185,10 +183,7 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 	if offset > 0 {
 		request.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	client := f.Client
-	if client == nil {
-		client = http.DefaultClient
-	}
+	client := cmp.Or(f.Client, http.DefaultClient)
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(errors.New("the server is silent")) })
 	response, err := client.Do(request)
 	if err != nil {
