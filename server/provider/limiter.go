@@ -51,15 +51,15 @@ func (l *Limiter) Wait(ctx context.Context, class string) error {
 			return Errorf(Unknown, "waiting for the provider's rate limit: %w", err)
 		}
 	}
-	if err := l.rest(ctx); err != nil {
-		return Errorf(Unknown, "waiting as the provider has asked: %w", err)
+	if err := l.waitForPause(ctx); err != nil {
+		return Errorf(Unknown, "waiting after the provider's rate-limit error: %w", err)
 	}
 	l.calls.Add(1)
 	return nil
 }
 
-// rest blocks until the pause set by Throttled is over.
-func (l *Limiter) rest(ctx context.Context) error {
+// waitForPause blocks until the pause set by Throttled is over.
+func (l *Limiter) waitForPause(ctx context.Context) error {
 	for {
 		l.mu.Lock()
 		d := time.Until(l.until)

@@ -47,12 +47,12 @@ func Nearest(name string, candidates []string, n int) []string {
 	return names
 }
 
-// maxNamed bounds the cost of a comparison. Real names of types, zones and images are shorter.
-const maxNamed = 256
+// maxNameLength bounds the cost of a comparison. Real names of types, zones and images are shorter.
+const maxNameLength = 256
 
 // distance returns the edit distance minus a bonus for a common prefix. It returns false for unrelated names.
 func distance(name, candidate string) (int, bool) {
-	if name == "" || candidate == "" || len(name) > maxNamed || len(candidate) > maxNamed {
+	if name == "" || candidate == "" || len(name) > maxNameLength || len(candidate) > maxNameLength {
 		return 0, false
 	}
 	d := edits(name, candidate)

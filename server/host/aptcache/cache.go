@@ -79,7 +79,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
-		http.Error(w, "this proxy only gets", http.StatusMethodNotAllowed)
+		http.Error(w, "this proxy supports only GET and HEAD", http.StatusMethodNotAllowed)
 		return
 	case !r.URL.IsAbs() || r.URL.Scheme != "http" || r.URL.User != nil:
 		http.Error(w, "this is a proxy for http", http.StatusBadRequest)
@@ -144,7 +144,7 @@ func (c *Cache) serveStored(w http.ResponseWriter, r *http.Request, target *url.
 			c.mu.Unlock()
 			f.finish(err)
 			if err := c.evict(); err != nil {
-				c.config.Logger.Warn("cannot bound package cache", "error", err)
+				c.config.Logger.Warn("cannot evict files from the package cache", "error", err)
 			}
 		}()
 	}

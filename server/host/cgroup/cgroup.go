@@ -117,7 +117,7 @@ func (g Group) Destroy(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("processes in %s do not end: %w", g.Dir, ctx.Err())
+			return fmt.Errorf("processes in %s did not exit: %w", g.Dir, ctx.Err())
 		case <-time.After(10 * time.Millisecond):
 		}
 	}

@@ -113,7 +113,7 @@ func (m *Manager) Find(name string) (Network, bool) {
 func (m *Manager) Place(request *provisionrv1.LaunchRequest) (Network, netip.Prefix, error) {
 	n, ok := m.Find(request.GetNetwork())
 	if !ok {
-		return Network{}, netip.Prefix{}, fmt.Errorf("network %q was not ensured", request.GetNetwork())
+		return Network{}, netip.Prefix{}, fmt.Errorf("network %q is not set up on this host", request.GetNetwork())
 	}
 	address, err := netip.ParseAddr(request.GetAddress())
 	if err != nil || !n.Prefix.Contains(address) || address == n.Gateway {
@@ -161,7 +161,7 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	bridge := m.Bridge(n.Name)
 	var known Network
 	if err := files.ReadJSON(path, &known); err == nil && known != n {
-		return provider.Errorf(provider.Invalid, "its range and gateway cannot change from %s and %s", known.Prefix, known.Gateway)
+		return provider.Errorf(provider.Invalid, "the range and gateway of network %s cannot change from %s and %s", n.Name, known.Prefix, known.Gateway)
 	}
 	if err := checkOverlap(n, bridge); err != nil {
 		return err

@@ -35,8 +35,8 @@ func (m *Manager) Serve(ctx context.Context, proxy http.Handler) {
 				continue
 			}
 			running[name] = n
-			services.Go(func() { m.keep(ctx, "package proxy", n, func() error { return serveProxy(ctx, proxy, n) }) })
-			services.Go(func() { m.keep(ctx, "time server", n, func() error { return serveTime(ctx, n) }) })
+			services.Go(func() { m.supervise(ctx, "package proxy", n, func() error { return serveProxy(ctx, proxy, n) }) })
+			services.Go(func() { m.supervise(ctx, "time server", n, func() error { return serveTime(ctx, n) }) })
 		}
 		select {
 		case <-ctx.Done():
@@ -63,8 +63,8 @@ func (m *Manager) restore(ctx context.Context) {
 	}
 }
 
-// keep runs a service and restarts it after failures until ctx ends.
-func (m *Manager) keep(ctx context.Context, name string, n Network, serve func() error) {
+// supervise runs a service and restarts it after failures until ctx ends.
+func (m *Manager) supervise(ctx context.Context, name string, n Network, serve func() error) {
 	const pause = 10 * time.Second
 	for {
 		err := serve()

@@ -61,7 +61,7 @@ func (b *Builder) Ensure(ctx context.Context) (string, error) {
 	if b.Ready() { // built while waiting for the lock
 		return b.Path(), nil
 	}
-	if err := b.sweep(); err != nil {
+	if err := b.removePartialBuilds(); err != nil {
 		return "", err
 	}
 	temp := filepath.Join(b.Dir, buildPrefix+Hash(b.Recipe, b.Sources))
@@ -74,8 +74,8 @@ func (b *Builder) Ensure(ctx context.Context) (string, error) {
 	return b.Path(), nil
 }
 
-// sweep removes what interrupted builds left. The caller holds the lock.
-func (b *Builder) sweep() error {
+// removePartialBuilds removes what interrupted builds left. The caller holds the lock.
+func (b *Builder) removePartialBuilds() error {
 	left, err := filepath.Glob(filepath.Join(b.Dir, buildPrefix+"*"))
 	for _, dir := range left {
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -115,7 +115,7 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	out, in := io.Pipe()
 	cmd.Stdout, cmd.Stderr = in, in
 	tail := make(chan []string, 1)
-	go func() { tail <- b.follow(out) }()
+	go func() { tail <- b.relayOutput(out) }()
 	err = cmd.Run()
 	_ = in.Close() // a pipe's Close never fails
 	lines := <-tail
@@ -129,8 +129,8 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	return syncTree(dir)
 }
 
-// follow reports the build's lines and returns the last few, for an error.
-func (b *Builder) follow(r io.Reader) []string {
+// relayOutput reports the build's lines and returns the last few, for an error.
+func (b *Builder) relayOutput(r io.Reader) []string {
 	const keep = 8
 	var last []string
 	scanner := bufio.NewScanner(r)

@@ -210,7 +210,7 @@ func TestEnsureWithoutProgram(t *testing.T) {
 func TestFollow(t *testing.T) {
 	var lines []string
 	b := &Builder{Progress: func(line string) { lines = append(lines, line) }}
-	tail := b.follow(strings.NewReader("one\n\n0%\r50%\rdone\n" + strings.Repeat("l\n", 20)))
+	tail := b.relayOutput(strings.NewReader("one\n\n0%\r50%\rdone\n" + strings.Repeat("l\n", 20)))
 	if lines[0] != "one" || lines[1] != "done" || len(tail) != 8 {
 		t.Errorf("lines %q, tail %q", lines, tail)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// elastic returns the account's Elastic IP addresses by address.
-func (p *Provider) elastic(ctx context.Context, wanted ...string) (map[string]types.Address, error) {
+// elasticAddresses returns the account's Elastic IP addresses by address.
+func (p *Provider) elasticAddresses(ctx context.Context, wanted ...string) (map[string]types.Address, error) {
 	api, err := p.api(ctx)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
 	if len(wanted) == 0 {
 		return nil
 	}
-	all, err := p.elastic(ctx)
+	all, err := p.elasticAddresses(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,14 +52,14 @@ func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
 	return nil
 }
 
-// fix associates the machine's Elastic IP address once the instance is running. EC2 disassociates it at termination.
-func (p *Provider) fix(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, made types.Instance) error {
+// associateAddress associates the machine's Elastic IP address once the instance is running. EC2 disassociates it at termination.
+func (p *Provider) associateAddress(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, made types.Instance) error {
 	wanted, id := r.GetPublicAddress(), awssdk.ToString(made.InstanceId)
 	if wanted == "" {
 		return nil
 	}
-	return await(ctx, func(ctx context.Context) (missing string, err error) {
-		all, err := p.elastic(ctx, wanted)
+	return poll(ctx, func(ctx context.Context) (missing string, err error) {
+		all, err := p.elasticAddresses(ctx, wanted)
 		if err != nil {
 			return "", err
 		}
@@ -70,9 +70,9 @@ func (p *Provider) fix(ctx context.Context, api *apis, r *provisionrv1.LaunchReq
 		case by == id:
 			return "", nil
 		case address.AssociationId != nil:
-			return "", provider.Errorf(provider.Held, "elastic address %s of %s is with %s", wanted, r.GetSlot(), cmp.Or(by, awssdk.ToString(address.NetworkInterfaceId)))
+			return "", provider.Errorf(provider.Held, "elastic address %s of %s is in use by %s", wanted, r.GetSlot(), cmp.Or(by, awssdk.ToString(address.NetworkInterfaceId)))
 		}
-		if _, err := p.living(ctx, r, made); err != nil {
+		if _, err := p.requireAlive(ctx, r, made); err != nil {
 			return "", err
 		}
 		_, err = api.ec2.AssociateAddress(ctx, &ec2.AssociateAddressInput{
@@ -80,7 +80,7 @@ func (p *Provider) fix(ctx context.Context, api *apis, r *provisionrv1.LaunchReq
 		})
 		// EC2 returns these codes until the instance is running and visible everywhere.
 		if err != nil && !hasCode(err, "IncorrectInstanceState", "InvalidInstanceID", "InvalidInstanceID.NotFound", "Resource.AlreadyAssociated") {
-			return "", p.classify(ctx, "give elastic address "+wanted+" to "+id, err)
+			return "", p.classify(ctx, "assign elastic address "+wanted+" to "+id, err)
 		}
 		return "instance " + id + " has no elastic address " + wanted, nil
 	})

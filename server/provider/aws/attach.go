@@ -19,14 +19,14 @@ import (
 // The range of the polling interval, and how long a launch polls before it fails and must be retried. Volumes can only be attached
 // some seconds after the launch.
 const (
-	firstLook     = 20 * time.Millisecond
-	lastLook      = 4 * time.Second
+	minPoll       = 20 * time.Millisecond
+	maxPoll       = 4 * time.Second
 	attachTimeout = 2 * time.Minute
 )
 
-// attaching attaches a slot's kept disks to an instance. Each step depends only on the state in EC2, so a retry resumes an
+// diskAttacher attaches a slot's kept disks to an instance. Each step depends only on the state in EC2, so a retry resumes an
 // interrupted launch.
-type attaching struct {
+type diskAttacher struct {
 	*Provider
 	api      *apis
 	request  *provisionrv1.LaunchRequest
@@ -42,15 +42,15 @@ func (p *Provider) attach(ctx context.Context, api *apis, r *provisionrv1.Launch
 	if len(r.GetKeptDisks()) == 0 {
 		return nil
 	}
-	a := &attaching{Provider: p, api: api, request: r, instance: made, disks: disks, grows: map[string]bool{}}
-	return await(ctx, a.look)
+	a := &diskAttacher{Provider: p, api: api, request: r, instance: made, disks: disks, grows: map[string]bool{}}
+	return poll(ctx, a.step)
 }
 
-// await polls until nothing is missing. The instance already exists, so errors that would imply otherwise become Unknown.
-func await(ctx context.Context, look func(context.Context) (missing string, err error)) error {
+// poll polls until nothing is missing. The instance already exists, so errors that would imply otherwise become Unknown.
+func poll(ctx context.Context, step func(context.Context) (missing string, err error)) error {
 	began := time.Now()
-	for pause := firstLook; ; pause = min(2*pause, lastLook) {
-		missing, err := look(ctx)
+	for pause := minPoll; ; pause = min(2*pause, maxPoll) {
+		missing, err := step(ctx)
 		if err != nil || missing == "" {
 			return provider.Uncertain(err)
 		}
@@ -63,8 +63,8 @@ func await(ctx context.Context, look func(context.Context) (missing string, err 
 	}
 }
 
-// living returns the current state of an instance, or an error with the reason if it was terminated.
-func (p *Provider) living(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
+// requireAlive returns the current state of an instance, or an error with the reason if it was terminated.
+func (p *Provider) requireAlive(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
 	now, err := p.current(ctx, made)
 	if err == nil && !alive(now) {
 		err = provider.Errorf(provider.Unknown, "cannot launch machine %s: its instance %s was terminated%s", r.GetMachineId(), awssdk.ToString(now.InstanceId), reason(now))
@@ -72,9 +72,9 @@ func (p *Provider) living(ctx context.Context, r *provisionrv1.LaunchRequest, ma
 	return now, err
 }
 
-// look advances every disk by one step and describes one that is not attached yet, if any.
-func (a *attaching) look(ctx context.Context) (missing string, err error) {
-	if a.instance, err = a.living(ctx, a.request, a.instance); err != nil {
+// step advances every disk by one step and describes one that is not attached yet, if any.
+func (a *diskAttacher) step(ctx context.Context) (missing string, err error) {
+	if a.instance, err = a.requireAlive(ctx, a.request, a.instance); err != nil {
 		return "", err
 	}
 	id := awssdk.ToString(a.instance.InstanceId)
@@ -105,7 +105,7 @@ func (a *attaching) look(ctx context.Context) (missing string, err error) {
 
 // create creates a new disk for the slot. The client token prevents a duplicate if EC2 does not yet list the disk of an earlier
 // call.
-func (a *attaching) create(ctx context.Context, n uint32) error {
+func (a *diskAttacher) create(ctx context.Context, n uint32) error {
 	r, zone := a.request, a.request.GetChoice().GetZone()
 	if a.instance.Placement != nil {
 		zone = cmp.Or(awssdk.ToString(a.instance.Placement.AvailabilityZone), zone)
@@ -117,14 +117,14 @@ func (a *attaching) create(ctx context.Context, n uint32) error {
 		TagSpecifications: []types.TagSpecification{{ResourceType: types.ResourceTypeVolume, Tags: diskTags(r, n)}},
 	})
 	if err != nil {
-		return a.classify(ctx, fmt.Sprintf("make disk %d of %s", n, r.GetSlot()), err)
+		return a.classify(ctx, fmt.Sprintf("create disk %d of %s", n, r.GetSlot()), err)
 	}
-	a.log.InfoContext(ctx, "disk made", "slot", r.GetSlot(), "disk", n, "volume", awssdk.ToString(out.VolumeId), "zone", zone)
+	a.log.InfoContext(ctx, "disk created", "slot", r.GetSlot(), "disk", n, "volume", awssdk.ToString(out.VolumeId), "zone", zone)
 	return nil
 }
 
 // advance grows or attaches a disk. It returns the disk's pending state, or "" once it is attached.
-func (a *attaching) advance(ctx context.Context, d keptDisk) (string, error) {
+func (a *diskAttacher) advance(ctx context.Context, d keptDisk) (string, error) {
 	if d.State == types.VolumeStateCreating || d.State == types.VolumeStateError {
 		return string(d.State), nil
 	}
@@ -155,7 +155,7 @@ func (a *attaching) advance(ctx context.Context, d keptDisk) (string, error) {
 
 // grow resizes a disk and reports whether the resize is in progress. EC2 requires hours between modifications of a volume; if it
 // refuses, the disk keeps its size.
-func (a *attaching) grow(ctx context.Context, d keptDisk, gib int32) (bool, error) {
+func (a *diskAttacher) grow(ctx context.Context, d keptDisk, gib int32) (bool, error) {
 	if grows, asked := a.grows[d.id()]; asked {
 		return grows, nil
 	}
@@ -164,7 +164,7 @@ func (a *attaching) grow(ctx context.Context, d keptDisk, gib int32) (bool, erro
 		return false, a.classify(ctx, "grow disk "+d.id(), err)
 	}
 	if err != nil {
-		a.log.WarnContext(ctx, "a disk cannot grow now", "slot", d.slot, "disk", d.number, "volume", d.id(), "gib", awssdk.ToInt32(d.Size), "wanted", gib, "error", err)
+		a.log.WarnContext(ctx, "cannot resize the disk yet", "slot", d.slot, "disk", d.number, "volume", d.id(), "gib", awssdk.ToInt32(d.Size), "wanted", gib, "error", err)
 	}
 	a.grows[d.id()] = err == nil
 	return err == nil, nil

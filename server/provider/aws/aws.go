@@ -51,7 +51,7 @@ type Provider struct {
 	recent  recent
 	notices notices
 	pause   backoff
-	lacking sync.Map // fallback warnings already logged
+	warned  sync.Map // fallback warnings already logged
 	// locks serializes changes to security groups, so that two calls do not create the same group.
 	locks provider.Locks
 

@@ -94,7 +94,7 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 	}
 	compute := func() *ec2.Client {
 		return ec2.NewFromConfig(c, func(o *ec2.Options) {
-			p.reach(serviceEC2, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+			p.setEndpoint(serviceEC2, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 		})
 	}
 	// The environment may name the endpoint as well (AWS_ENDPOINT_URL), so read it from the client.
@@ -105,14 +105,14 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 			at = serviceEC2 // AWS would reject these credentials, and such servers serve all APIs at one address
 		}
 		security := sts.NewFromConfig(c, func(o *sts.Options) {
-			p.reach(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+			p.setEndpoint(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 		})
 		role := stscreds.NewAssumeRoleProvider(security, arn, func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = "provisionr" })
 		c.Credentials = awssdk.NewCredentialsCache(role, func(o *awssdk.CredentialsCacheOptions) { o.ExpiryWindow = 5 * time.Minute })
 	}
 	all.ec2 = compute()
 	parameters := ssm.NewFromConfig(c, func(o *ssm.Options) {
-		p.reach(serviceSSM, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+		p.setEndpoint(serviceSSM, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 	})
 	if !all.foreign || parameters.Options().BaseEndpoint != nil {
 		all.ssm = parameters
@@ -142,7 +142,7 @@ func (p *Provider) load(ctx context.Context) (awssdk.Config, error) {
 		config.WithRegion(spec.GetRegion()),
 		config.WithRetryer(func() awssdk.Retryer { return awssdk.NopRetryer{} }),
 		config.WithAPIOptions([]func(*middleware.Stack) error{p.limit}),
-		config.WithLogger(logging.LoggerFunc(p.sdkSays)),
+		config.WithLogger(logging.LoggerFunc(p.logSDK)),
 	}
 	if spec.GetProfile() != "" {
 		options = append(options, config.WithSharedConfigProfile(spec.GetProfile()))
@@ -164,14 +164,14 @@ func (p *Provider) load(ctx context.Context) (awssdk.Config, error) {
 	return c, nil
 }
 
-// sdkSays logs SDK messages, such as those about broken connections, at debug level. Failures that matter are also returned by the
+// logSDK logs SDK messages, such as those about broken connections, at debug level. Failures that matter are also returned by the
 // call.
-func (p *Provider) sdkSays(level logging.Classification, format string, values ...any) {
-	p.log.Debug("the sdk says", "level", string(level), "message", fmt.Sprintf(format, values...))
+func (p *Provider) logSDK(level logging.Classification, format string, values ...any) {
+	p.log.Debug("aws sdk message", "level", string(level), "message", fmt.Sprintf(format, values...))
 }
 
-// reach applies the configured endpoint and HTTP client of a service.
-func (p *Provider) reach(s service, base **string, current httpClient, use func(httpClient)) {
+// setEndpoint applies the configured endpoint and HTTP client of a service.
+func (p *Provider) setEndpoint(s service, base **string, current httpClient, use func(httpClient)) {
 	if at := endpoint(p.config.Spec, s).GetUrl(); at != "" {
 		*base = &at
 	}

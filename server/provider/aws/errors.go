@@ -161,9 +161,9 @@ func hasCode(err error, codes ...string) bool {
 	return slices.Contains(codes, got)
 }
 
-// lacks reports whether err means that the server does not implement the action, as is possible with a foreign EC2. It logs each
+// unimplemented reports whether err means that the server does not implement the action, as is possible with a foreign EC2. It logs each
 // fallback once.
-func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
+func (p *Provider) unimplemented(ctx context.Context, err error, without string) bool {
 	code, status := codeOf(err)
 	switch code {
 	case "InvalidAction", "UnknownAction", "UnknownOperationException", "UnsupportedAction", "NotImplemented", "NotImplementedException":
@@ -179,7 +179,7 @@ func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 
 // warnOnce logs each distinct warning only once.
 func (p *Provider) warnOnce(ctx context.Context, text string, args ...any) {
-	if _, logged := p.lacking.LoadOrStore(text, true); !logged {
+	if _, logged := p.warned.LoadOrStore(text, true); !logged {
 		p.log.WarnContext(ctx, text, args...)
 	}
 }
@@ -209,7 +209,7 @@ func (p *Provider) classify(ctx context.Context, doing string, err error) error 
 	}
 	switch kind := kindOfCode(code, status); kind {
 	case provider.Unauthorized:
-		return p.refused(doing, err, code, status)
+		return p.accessError(doing, err, code, status)
 	case provider.RateLimited:
 		return &provider.Error{Kind: kind, Message: fmt.Sprintf("cannot %s: too many calls (%s)", doing, code), After: p.pause.last(), Err: err}
 	default:
@@ -217,9 +217,9 @@ func (p *Provider) classify(ctx context.Context, doing string, err error) error 
 	}
 }
 
-// refused distinguishes invalid credentials, missing permissions and account restrictions ("Error codes for the Amazon EC2 API",
+// accessError distinguishes invalid credentials, missing permissions and account restrictions ("Error codes for the Amazon EC2 API",
 // Amazon EC2 Developer Guide). It quotes only messages that cannot contain a signed request.
-func (p *Provider) refused(doing string, err error, code string, status int) error {
+func (p *Provider) accessError(doing string, err error, code string, status int) error {
 	said := message(err, code, status)
 	switch code {
 	case "UnauthorizedOperation", "AccessDenied", "AccessDeniedException":

@@ -28,7 +28,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	if err != nil {
 		return err
 	}
-	groups, parts, ids := firstOf(all), partsOf(all, f.Pool), map[string]string{}
+	groups, parts, ids := primaryGroups(all), overflowGroups(all, f.Pool), map[string]string{}
 	for _, pool := range f.Pools() {
 		group, ok := groups[pool]
 		if !ok {
@@ -69,14 +69,14 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 		removed += len(rules)
 	}
 	if full { // the removals may have made room
-		if parts, err = p.spread(ctx, n, f, own, parts, add); err != nil {
+		if parts, err = p.spreadRules(ctx, n, f, own, parts, add); err != nil {
 			return err
 		}
 	}
 	if len(add)+removed > 0 {
 		p.log.InfoContext(ctx, "security group changed", "pool", f.Pool, "group", ids[f.Pool], "allowed", len(add), "removed", removed)
 	}
-	return p.join(ctx, own, parts)
+	return p.joinOverflowGroups(ctx, own, parts)
 }
 
 // PlanFirewall implements provider.FirewallGroups.
@@ -89,11 +89,11 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 	if err != nil {
 		return nil, err
 	}
-	lines, err := room(f.Rules)
+	lines, err := checkRuleCount(f.Rules)
 	if err != nil {
 		return nil, err
 	}
-	groups, ids := firstOf(all), map[string]string{}
+	groups, ids := primaryGroups(all), map[string]string{}
 	for _, pool := range f.Pools() {
 		group, ok := groups[pool]
 		ids[pool] = awssdk.ToString(group.GroupId)
@@ -103,7 +103,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 			ids[pool] = name // the name stands in for the id
 		}
 	}
-	add, remove, err := changes(f, append([]types.SecurityGroup{groups[f.Pool]}, partsOf(all, f.Pool)...), ids)
+	add, remove, err := changes(f, append([]types.SecurityGroup{groups[f.Pool]}, overflowGroups(all, f.Pool)...), ids)
 	if err != nil {
 		return nil, err
 	}
@@ -120,8 +120,8 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 	return lines, nil
 }
 
-// usualRules is the default quota of inbound rules per group and IP version.
-const usualRules = 60
+// defaultRuleQuota is the default quota of inbound rules per group and IP version.
+const defaultRuleQuota = 60
 
 // changes returns the wanted rules that none of the groups has, and the surplus rules by group id.
 func changes(f provider.Firewall, groups []types.SecurityGroup, ids map[string]string) (add []rule, remove map[string][]rule, err error) {
@@ -223,7 +223,7 @@ func (p *Provider) interfacesOf(ctx context.Context, group string) (users []type
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
-		if p.lacks(ctx, err, "the server alone says whether a security group is in use") {
+		if p.unimplemented(ctx, err, "security groups are not checked for use before deletion") {
 			return nil, nil
 		}
 		if err != nil {

@@ -20,7 +20,7 @@ func (p *Provider) allGroups(ctx context.Context, vpc string) ([]types.SecurityG
 	if err != nil {
 		return nil, err
 	}
-	in := &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{p.own()}, MaxResults: awssdk.Int32(pageSize)}
+	in := &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{p.clusterFilter()}, MaxResults: awssdk.Int32(pageSize)}
 	if vpc != "" {
 		in.Filters = append(in.Filters, filter("vpc-id", vpc))
 	}
@@ -43,8 +43,8 @@ func (p *Provider) allGroups(ctx context.Context, vpc string) ([]types.SecurityG
 // poolOf returns the pool that owns a group.
 func poolOf(g types.SecurityGroup) string { return cmp.Or(tag(g.Tags, tagPool), tag(g.Tags, tagMore)) }
 
-// firstOf returns each pool's primary group, which is the one that other pools' rules refer to.
-func firstOf(all []types.SecurityGroup) map[string]types.SecurityGroup {
+// primaryGroups returns each pool's primary group, which is the one that other pools' rules refer to.
+func primaryGroups(all []types.SecurityGroup) map[string]types.SecurityGroup {
 	byPool := map[string]types.SecurityGroup{}
 	for _, g := range all {
 		if pool := tag(g.Tags, tagPool); pool != "" {
@@ -60,8 +60,8 @@ func (p *Provider) groupsOf(ctx context.Context, vpc, pool string) (ids []string
 		return nil, nil
 	}
 	all, err := p.allGroups(ctx, vpc)
-	if first, ok := firstOf(all)[pool]; ok {
-		for _, g := range append([]types.SecurityGroup{first}, partsOf(all, pool)...) {
+	if first, ok := primaryGroups(all)[pool]; ok {
+		for _, g := range append([]types.SecurityGroup{first}, overflowGroups(all, pool)...) {
 			ids = append(ids, awssdk.ToString(g.GroupId))
 		}
 	}
@@ -109,7 +109,7 @@ func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags
 
 // tagGroup adds missing labels to a group's tags. It never removes a tag.
 func (p *Provider) tagGroup(ctx context.Context, group types.SecurityGroup, labels map[string]string) error {
-	missing := allowed(labels)
+	missing := usableLabels(labels)
 	maps.DeleteFunc(missing, func(key, value string) bool {
 		return key == tagName || strings.HasPrefix(key, tagPrefix) ||
 			slices.ContainsFunc(group.Tags, func(t types.Tag) bool { return awssdk.ToString(t.Key) == key && awssdk.ToString(t.Value) == value })
@@ -126,8 +126,8 @@ func (p *Provider) tagGroup(ctx context.Context, group types.SecurityGroup, labe
 	return p.classify(ctx, "tag security group "+id, err)
 }
 
-// furtherGroups finds the account's additional security groups for machines, by id, name or tag.
-func (p *Provider) furtherGroups(ctx context.Context, vpc string, names []string) ([]string, error) {
+// extraGroups finds the account's additional security groups for machines, by id, name or tag.
+func (p *Provider) extraGroups(ctx context.Context, vpc string, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
@@ -154,7 +154,7 @@ func (p *Provider) furtherGroups(ctx context.Context, vpc string, names []string
 	for _, name := range names {
 		before := len(found)
 		for _, g := range all {
-			names := append(called(awssdk.ToString(g.GroupId), g.Tags), awssdk.ToString(g.GroupName))
+			names := append(selectorsOf(awssdk.ToString(g.GroupId), g.Tags), awssdk.ToString(g.GroupName))
 			if slices.Contains(names, name) {
 				found = append(found, awssdk.ToString(g.GroupId))
 			}
@@ -187,9 +187,9 @@ func (p *Provider) ensureEgress(ctx context.Context, n network, group types.Secu
 	if err != nil {
 		return err
 	}
-	return p.each(ctx, "let out what group "+awssdk.ToString(group.GroupId)+" sends", add, func(rules []rule) error {
+	return p.changeRules(ctx, "add outbound rules to group "+awssdk.ToString(group.GroupId), add, func(rules []rule) error {
 		_, err := api.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{GroupId: group.GroupId, IpPermissions: permissions(rules)})
-		if p.lacks(ctx, err, "security groups keep the server's default outbound rules") {
+		if p.unimplemented(ctx, err, "security groups keep the server's default outbound rules") {
 			return nil
 		}
 		return err
@@ -202,7 +202,7 @@ func (p *Provider) authorize(ctx context.Context, group string, rules []rule) er
 	if err != nil {
 		return err
 	}
-	err = p.each(ctx, "allow what group "+group+" is to let in", rules, func(rules []rule) error {
+	err = p.changeRules(ctx, "add inbound rules to group "+group, rules, func(rules []rule) error {
 		_, err := api.ec2.AuthorizeSecurityGroupIngress(ctx, &ec2.AuthorizeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
 		return err
 	}, "InvalidPermission.Duplicate")
@@ -216,7 +216,7 @@ func (p *Provider) revoke(ctx context.Context, group string, rules []rule) error
 	if err != nil {
 		return err
 	}
-	return p.each(ctx, "remove rules from group "+group, rules, func(rules []rule) error {
+	return p.changeRules(ctx, "remove rules from group "+group, rules, func(rules []rule) error {
 		_, err := api.ec2.RevokeSecurityGroupIngress(ctx, &ec2.RevokeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
 		return err
 	}, "InvalidPermission.NotFound", "InvalidGroup.NotFound")
@@ -225,9 +225,9 @@ func (p *Provider) revoke(ctx context.Context, group string, rules []rule) error
 // rulesPerCall bounds the rules of one call, far below the 1000 that a group can have at all.
 const rulesPerCall = 200
 
-// each calls change with batches of rules. EC2 rejects a whole batch if one rule is a duplicate or missing, so after a harmless
+// changeRules calls change with batches of rules. EC2 rejects a whole batch if one rule is a duplicate or missing, so after a harmless
 // error code the rules are retried one by one and such codes are ignored.
-func (p *Provider) each(ctx context.Context, doing string, rules []rule, change func([]rule) error, harmless ...string) error {
+func (p *Provider) changeRules(ctx context.Context, doing string, rules []rule, change func([]rule) error, harmless ...string) error {
 	for some := range slices.Chunk(rules, rulesPerCall) {
 		err := change(some)
 		if len(some) > 1 && hasCode(err, harmless...) {

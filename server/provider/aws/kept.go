@@ -69,9 +69,9 @@ func diskNumber(d keptDisk) uint32 {
 	return 0
 }
 
-// kept returns the volumes that outlive their machines, those of a slot or all for "".
-func (p *Provider) kept(ctx context.Context, api *apis, slot string) ([]keptDisk, error) {
-	filters := []types.Filter{p.own(), filter("tag-key", tagKeep)}
+// listKept returns the volumes that outlive their machines, those of a slot or all for "".
+func (p *Provider) listKept(ctx context.Context, api *apis, slot string) ([]keptDisk, error) {
+	filters := []types.Filter{p.clusterFilter(), filter("tag-key", tagKeep)}
 	if slot != "" {
 		filters = append(filters, filter("tag:"+tagSlot, escaped(slot)))
 	}
@@ -80,7 +80,7 @@ func (p *Provider) kept(ctx context.Context, api *apis, slot string) ([]keptDisk
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
-			return nil, p.classify(ctx, "list the disks that are kept", err)
+			return nil, p.classify(ctx, "list kept disks", err)
 		}
 		for _, v := range page.Volumes {
 			d := keptDisk{Volume: v, slot: tag(v.Tags, tagSlot)}
@@ -123,11 +123,11 @@ func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.Lau
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
 	}
-	all, err := p.kept(ctx, api, r.GetSlot())
+	all, err := p.listKept(ctx, api, r.GetSlot())
 	if err != nil {
 		return nil, err
 	}
-	if err := p.claim(ctx, api, r, all); err != nil {
+	if err := p.numberLegacyDisk(ctx, api, r, all); err != nil {
 		return nil, err
 	}
 	found := map[uint32]keptDisk{}
@@ -136,7 +136,7 @@ func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.Lau
 			continue
 		}
 		if other, twice := found[d.number]; twice {
-			return nil, provider.Errorf(provider.Invalid, "volumes %s and %s both say that they are disk %d of %s: delete one, or its tag %s",
+			return nil, provider.Errorf(provider.Invalid, "volumes %s and %s are both tagged as disk %d of %s: delete one, or its tag %s",
 				other.id(), d.id(), d.number, r.GetSlot(), tagKeep)
 		}
 		found[d.number] = d
@@ -159,9 +159,9 @@ func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.Lau
 	return found, nil
 }
 
-// claim numbers the single legacy volume of a slot whose machine ended before the volume was tagged. If the assignment is ambiguous
+// numberLegacyDisk numbers the single legacy volume of a slot whose machine ended before the volume was tagged. If the assignment is ambiguous
 // an operator must decide, so that an empty disk never takes the place of the data.
-func (p *Provider) claim(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, all []keptDisk) error {
+func (p *Provider) numberLegacyDisk(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, all []keptDisk) error {
 	var left []int
 	for i, d := range all {
 		if d.number != 0 {
@@ -176,18 +176,18 @@ func (p *Provider) claim(ctx context.Context, api *apis, r *provisionrv1.LaunchR
 		return nil
 	case len(left) == 1 && len(r.GetKeptDisks()) == 1:
 		all[left[0]].number = r.GetKeptDisks()[0]
-		return p.mark(ctx, api, all[left[0]])
+		return p.tagDiskNumber(ctx, api, all[left[0]])
 	}
 	var ids []string
 	for _, i := range left {
 		ids = append(ids, all[i].id())
 	}
-	return provider.Errorf(provider.Invalid, "it is not known which disks of %s the volumes %s are: give each kept disk the tag %s=<number>, and the others %s=0",
+	return provider.Errorf(provider.Invalid, "cannot determine the disk numbers of %s for volumes %s: give each kept disk the tag %s=<number>, and the others %s=0",
 		r.GetSlot(), strings.Join(ids, ", "), tagDisk, tagDisk)
 }
 
-// mark tags a volume with its disk number.
-func (p *Provider) mark(ctx context.Context, api *apis, d keptDisk) error {
+// tagDiskNumber tags a volume with its disk number.
+func (p *Provider) tagDiskNumber(ctx context.Context, api *apis, d keptDisk) error {
 	_, err := api.ec2.CreateTags(ctx, &ec2.CreateTagsInput{
 		Resources: []string{d.id()}, Tags: tagsOf(map[string]string{tagDisk: strconv.FormatUint(uint64(d.number), 10)}),
 	})
@@ -197,9 +197,9 @@ func (p *Provider) mark(ctx context.Context, api *apis, d keptDisk) error {
 	return nil
 }
 
-// markDisks tags the legacy volumes of instances about to be terminated, while their device names still reveal their numbers. If a
+// tagLegacyDisks tags the legacy volumes of instances about to be terminated, while their device names still reveal their numbers. If a
 // slot has two machines, the disks of the surviving one take precedence.
-func (p *Provider) markDisks(ctx context.Context, ending []types.Instance) error {
+func (p *Provider) tagLegacyDisks(ctx context.Context, ending []types.Instance) error {
 	api, err := p.api(ctx)
 	if err != nil {
 		return err
@@ -209,8 +209,8 @@ func (p *Provider) markDisks(ctx context.Context, ending []types.Instance) error
 		if !alive(i) || slot == "" || !slices.ContainsFunc(i.BlockDeviceMappings, outlives) {
 			continue
 		}
-		all, err := p.kept(ctx, api, slot)
-		if p.lacks(ctx, err, noVolumes) {
+		all, err := p.listKept(ctx, api, slot)
+		if p.unimplemented(ctx, err, noVolumes) {
 			return nil
 		}
 		if err != nil {
@@ -226,7 +226,7 @@ func (p *Provider) markDisks(ctx context.Context, ending []types.Instance) error
 			if slices.ContainsFunc(all, other) {
 				continue
 			}
-			if err := p.mark(ctx, api, d); err != nil {
+			if err := p.tagDiskNumber(ctx, api, d); err != nil {
 				return err
 			}
 		}
@@ -264,8 +264,8 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 	if err != nil {
 		return nil, err
 	}
-	found, err := p.kept(ctx, api, slot)
-	if p.lacks(ctx, err, noVolumes) {
+	found, err := p.listKept(ctx, api, slot)
+	if p.unimplemented(ctx, err, noVolumes) {
 		return nil, nil
 	}
 	if err != nil {
@@ -313,7 +313,7 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	d := keptDisk{Volume: out.Volumes[at]}
 	switch {
 	case !p.belongs(d.Tags, "") || tag(d.Tags, tagKeep) == "":
-		return provider.Errorf(provider.Invalid, "volume %s is not one that this cluster keeps", id)
+		return provider.Errorf(provider.Invalid, "volume %s is not a kept disk of this cluster", id)
 	case d.holder() != "":
 		return provider.Errorf(provider.Held, "disk %s is attached to instance %s", id, d.holder())
 	}

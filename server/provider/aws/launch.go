@@ -24,7 +24,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	request := launch.Request
 	id := request.GetMachineId()
 	if id != "" && request.GetClusterId() != p.config.ClusterID {
-		return provider.Instance{}, provider.Errorf(provider.Invalid, "cannot launch machine %s: it is of cluster %q, not %q", id, request.GetClusterId(), p.config.ClusterID)
+		return provider.Instance{}, provider.Errorf(provider.Invalid, "cannot launch machine %s: it belongs to cluster %q, not %q", id, request.GetClusterId(), p.config.ClusterID)
 	}
 	input, err := runInput(request, launch.UserData)
 	if err != nil {
@@ -45,7 +45,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err := p.attach(ctx, api, request, made, disks); err != nil {
 		return provider.Instance{}, err
 	}
-	if err := p.fix(ctx, api, request, made); err != nil {
+	if err := p.associateAddress(ctx, api, request, made); err != nil {
 		return provider.Instance{}, err
 	}
 	return p.instanceOf(made, id), nil

@@ -48,7 +48,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	if all, err = p.leftovers(ctx, all); err != nil {
 		return nil, err
 	}
-	p.notices.put(ctx, p, all, spot)
+	p.notices.annotate(ctx, p, all, spot)
 	return all, nil
 }
 
@@ -73,7 +73,7 @@ func (p *Provider) leftovers(ctx context.Context, all []provider.Instance) ([]pr
 
 // describe returns the cluster's instances of a machine, or all for "", terminated ones included.
 func (p *Provider) describe(ctx context.Context, machineID string) ([]types.Instance, error) {
-	filters := []types.Filter{p.own()}
+	filters := []types.Filter{p.clusterFilter()}
 	if machineID != "" {
 		filters = append(filters, filter("tag:"+tagMachine, escaped(machineID)))
 	}

@@ -366,7 +366,7 @@ func TestForeign(t *testing.T) {
 
 // TestUnsaid: what a server leaves out of an answer is no reason against anything.
 func TestUnsaid(t *testing.T) {
-	if got := imageOf(types.Image{ImageId: pointer("ami-1")}); got.rootDevice != usualRootDevice || unfit(types.Image{}, "arm64") != "" {
+	if got := imageOf(types.Image{ImageId: pointer("ami-1")}); got.rootDevice != usualRootDevice || imageProblem(types.Image{}, "arm64") != "" {
 		t.Errorf("an image of which nothing is known is %v", got)
 	}
 	bare := typeOf(types.InstanceTypeInfo{InstanceType: "m5.large"})

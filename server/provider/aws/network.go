@@ -50,7 +50,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	}
 	if spec.GetCidr() == "" {
 		spec.Cidr = found.cidrs[0].String()
-	} else if err := within(spec.GetCidr(), found); err != nil {
+	} else if err := checkRange(spec.GetCidr(), found); err != nil {
 		return nil, err
 	}
 	if len(spec.GetNtpServers()) == 0 {
@@ -59,8 +59,8 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 	return spec, nil
 }
 
-// within checks that cidr lies within one of the VPC's ranges.
-func within(cidr string, n network) error {
+// checkRange checks that cidr lies within one of the VPC's ranges.
+func checkRange(cidr string, n network) error {
 	prefix, err := netip.ParsePrefix(cidr)
 	if err != nil {
 		return provider.Errorf(provider.Invalid, "cannot use network: %w", err)
@@ -138,7 +138,7 @@ func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) 
 	}
 	var found []types.Vpc
 	for _, v := range out.Vpcs {
-		if name == "" && awssdk.ToBool(v.IsDefault) || slices.Contains(called(awssdk.ToString(v.VpcId), v.Tags), name) {
+		if name == "" && awssdk.ToBool(v.IsDefault) || slices.Contains(selectorsOf(awssdk.ToString(v.VpcId), v.Tags), name) {
 			found = append(found, v)
 		}
 	}
@@ -156,7 +156,7 @@ func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) 
 	}
 	var names []string
 	for _, v := range all.Vpcs {
-		names = append(names, called(awssdk.ToString(v.VpcId), v.Tags)...)
+		names = append(names, selectorsOf(awssdk.ToString(v.VpcId), v.Tags)...)
 	}
 	return types.Vpc{}, unknownName("network", name, names)
 }
@@ -190,7 +190,7 @@ func (p *Provider) findSubnets(ctx context.Context, vpc string, names []string) 
 				one.ipv6 = one.ipv6 || a.Ipv6CidrBlockState != nil && a.Ipv6CidrBlockState.State == types.SubnetCidrBlockStateCodeAssociated
 			}
 			all = append(all, one)
-			for _, name := range called(one.id, s.Tags) {
+			for _, name := range selectorsOf(one.id, s.Tags) {
 				byName[name] = append(byName[name], one)
 				known = append(known, name)
 			}
@@ -213,27 +213,27 @@ func (p *Provider) findSubnets(ctx context.Context, vpc string, names []string) 
 	return chosen, nil
 }
 
-// fitting returns the subnets for a placement. Unless the manifest selects them, it picks one per zone, since subnets of a zone
+// subnetsFor returns the subnets for a placement. Unless the manifest selects them, it picks one per zone, since subnets of a zone
 // share its capacity. It prefers public subnets for machines with public addresses and private subnets for the others.
-func (n network) fitting(placement *provisionrv1.Placement) []subnet {
+func (n network) subnetsFor(placement *provisionrv1.Placement) []subnet {
 	if n.named {
 		return n.subnets
 	}
-	suits := func(s subnet) int { return compare(s.public != reachable(placement), false) }
+	suits := func(s subnet) int { return compareBool(s.public != hasPublicAddress(placement), false) }
 	all := slices.SortedFunc(slices.Values(n.subnets), func(a, b subnet) int {
-		return cmp.Or(cmp.Compare(a.zone, b.zone), -compare(placement.GetIpv6() && a.ipv6, placement.GetIpv6() && b.ipv6), suits(a)-suits(b),
-			-compare(a.isDefault, b.isDefault), -cmp.Compare(a.free, b.free), cmp.Compare(a.id, b.id))
+		return cmp.Or(cmp.Compare(a.zone, b.zone), -compareBool(placement.GetIpv6() && a.ipv6, placement.GetIpv6() && b.ipv6), suits(a)-suits(b),
+			-compareBool(a.isDefault, b.isDefault), -cmp.Compare(a.free, b.free), cmp.Compare(a.id, b.id))
 	})
 	return slices.CompactFunc(all, func(a, b subnet) bool { return a.zone == b.zone })
 }
 
-// reachable reports whether machines have public addresses.
-func reachable(placement *provisionrv1.Placement) bool {
+// hasPublicAddress reports whether machines have public addresses.
+func hasPublicAddress(placement *provisionrv1.Placement) bool {
 	return placement.GetPublicAddress() || len(placement.GetPublicAddresses()) > 0
 }
 
-// compare orders false before true.
-func compare(a, b bool) int {
+// compareBool orders false before true.
+func compareBool(a, b bool) int {
 	switch {
 	case a == b:
 		return 0

@@ -25,14 +25,14 @@ const (
 	eventsTTL = 5 * time.Minute
 )
 
-// interrupted returns the status codes of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User
+// interruptionCodes returns the status codes of spot requests whose instance is being reclaimed ("Spot request status codes", EC2 User
 // Guide).
-func interrupted() []string {
+func interruptionCodes() []string {
 	return []string{"marked-for-termination", "marked-for-stop", "marked-for-hibernation"}
 }
 
-// disturbing returns the codes of all scheduled events (InstanceStatusEvent, EC2 API Reference).
-func disturbing() []string {
+// eventCodes returns the codes of all scheduled events (InstanceStatusEvent, EC2 API Reference).
+func eventCodes() []string {
 	var all []string
 	for _, code := range types.EventCode("").Values() {
 		all = append(all, string(code))
@@ -50,15 +50,15 @@ type notices struct {
 	silent bool                            // the last look-up failed, and was logged
 }
 
-// put sets the notices of the listed instances, using at most two lookups. spot maps spot request ids to instance ids.
-func (n *notices) put(ctx context.Context, p *Provider, all []provider.Instance, spot map[string]string) {
+// annotate sets the notices of the listed instances, using at most two lookups. spot maps spot request ids to instance ids.
+func (n *notices) annotate(ctx context.Context, p *Provider, all []provider.Instance, spot map[string]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var err error
 	if len(all) > 0 && time.Since(n.read) > eventsTTL {
 		var events map[string]*provisionrv1.Notice
 		events, err = p.scheduledEvents(ctx)
-		if p.lacks(ctx, err, "maintenance is not noticed") {
+		if p.unimplemented(ctx, err, "maintenance is not noticed") {
 			err = nil // cache the empty result
 		}
 		if err == nil {
@@ -70,7 +70,7 @@ func (n *notices) put(ctx context.Context, p *Provider, all []provider.Instance,
 		switch {
 		case spotErr == nil:
 			n.spots = spots
-		case !p.lacks(ctx, spotErr, "interruptions of spot instances are not noticed"):
+		case !p.unimplemented(ctx, spotErr, "interruptions of spot instances are not noticed"):
 			err = spotErr
 		}
 	}
@@ -100,7 +100,7 @@ func (p *Provider) interruptions(ctx context.Context) (map[string]*provisionrv1.
 	}
 	all := map[string]*provisionrv1.Notice{}
 	pages := ec2.NewDescribeSpotInstanceRequestsPaginator(api.ec2, &ec2.DescribeSpotInstanceRequestsInput{
-		Filters: []types.Filter{p.own(), filter("status-code", interrupted()...)}, MaxResults: awssdk.Int32(pageSize),
+		Filters: []types.Filter{p.clusterFilter(), filter("status-code", interruptionCodes()...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
@@ -108,7 +108,7 @@ func (p *Provider) interruptions(ctx context.Context) (map[string]*provisionrv1.
 			return nil, p.classify(ctx, "list spot requests", err)
 		}
 		for _, r := range page.SpotInstanceRequests {
-			if r.Status == nil || !slices.Contains(interrupted(), awssdk.ToString(r.Status.Code)) {
+			if r.Status == nil || !slices.Contains(interruptionCodes(), awssdk.ToString(r.Status.Code)) {
 				continue
 			}
 			notice := &provisionrv1.Notice{Kind: "spot", Message: awssdk.ToString(r.Status.Code)}
@@ -129,7 +129,7 @@ func (p *Provider) scheduledEvents(ctx context.Context) (map[string]*provisionrv
 	}
 	all := map[string]*provisionrv1.Notice{}
 	pages := ec2.NewDescribeInstanceStatusPaginator(api.ec2, &ec2.DescribeInstanceStatusInput{
-		Filters: []types.Filter{filter("event.code", disturbing()...)}, MaxResults: awssdk.Int32(pageSize),
+		Filters: []types.Filter{filter("event.code", eventCodes()...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)

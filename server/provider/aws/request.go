@@ -113,7 +113,7 @@ func networkInterface(r *provisionrv1.LaunchRequest) types.InstanceNetworkInterf
 
 func tagSpecifications(r *provisionrv1.LaunchRequest, tags []types.Tag) []types.TagSpecification {
 	volumes := tags
-	if keeps(r) {
+	if keepsLaunchVolume(r) {
 		volumes = append(append([]types.Tag(nil), tags...), types.Tag{Key: awssdk.String(tagKeep), Value: awssdk.String("true")})
 	}
 	all := []types.TagSpecification{
@@ -127,8 +127,8 @@ func tagSpecifications(r *provisionrv1.LaunchRequest, tags []types.Tag) []types.
 	return all
 }
 
-// keeps reports whether a disk that is made with the instance outlives it.
-func keeps(r *provisionrv1.LaunchRequest) bool {
+// keepsLaunchVolume reports whether a disk that is made with the instance outlives it.
+func keepsLaunchVolume(r *provisionrv1.LaunchRequest) bool {
 	for i, d := range r.GetHardware().GetDisks() {
 		if d.GetKeep() && !slotKeeps(r, i) {
 			return true

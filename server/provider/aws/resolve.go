@@ -86,12 +86,12 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	base := &provisionrv1.Choice{
 		Image: img.id, ImageName: img.name, RootDevice: img.rootDevice, Network: network.id, Architecture: goarch,
 	}
-	further, err := p.furtherGroups(ctx, network.id, placement.GetFirewallGroups())
+	further, err := p.extraGroups(ctx, network.id, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
 	}
 	if base.Groups = append(groups, further...); len(base.Groups) > groupsLimit {
-		warnings = append(warnings, fmt.Sprintf("machines are in %d security groups, more than the %d that they may be unless the account's quota is raised", len(base.Groups), groupsLimit))
+		warnings = append(warnings, fmt.Sprintf("machines are in %d security groups, more than the %d allowed unless the account's quota is raised", len(base.Groups), groupsLimit))
 	}
 	if root > 0 {
 		base.Extra = map[string]string{extraRootGiB: strconv.FormatUint(uint64(root), 10)}
@@ -166,7 +166,7 @@ func (p *Provider) offeredNowhere(all []machineType, places []place, offered map
 // places returns the subnets that the placement allows, in order of preference.
 func (p *Provider) places(ctx context.Context, n network, placement *provisionrv1.Placement, count int) ([]place, []string, error) {
 	var known []string
-	subnets := n.fitting(placement)
+	subnets := n.subnetsFor(placement)
 	for _, s := range subnets {
 		known = append(known, s.zone)
 	}
@@ -189,7 +189,7 @@ func (p *Provider) places(ctx context.Context, n network, placement *provisionrv
 			}
 			places = append(places, place{zone, s.id})
 			free += s.free
-			if s.public && !reachable(placement) {
+			if s.public && !hasPublicAddress(placement) {
 				private = s.id
 			}
 		}
@@ -235,7 +235,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 	if name := placement.GetKeyPair(); name != "" {
 		_, err := provider.Cached(ctx, &p.cache, "key "+name, imageTTL, func() (bool, error) {
 			out, err := api.ec2.DescribeKeyPairs(ctx, &ec2.DescribeKeyPairsInput{})
-			if p.lacks(ctx, err, "key pairs are not checked") {
+			if p.unimplemented(ctx, err, "key pairs are not checked") {
 				return true, nil
 			}
 			if err != nil {
@@ -257,7 +257,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 	if name := placement.GetGroup(); name != "" {
 		_, err := provider.Cached(ctx, &p.cache, fmt.Sprintf("placement %s %t", name, placement.GetSpread()), imageTTL, func() (bool, error) {
 			out, err := api.ec2.DescribePlacementGroups(ctx, &ec2.DescribePlacementGroupsInput{})
-			if p.lacks(ctx, err, "placement groups are not checked") {
+			if p.unimplemented(ctx, err, "placement groups are not checked") {
 				return true, nil
 			}
 			if err != nil {
@@ -295,7 +295,7 @@ func (p *Provider) checkRegion(ctx context.Context) error {
 			return false, err
 		}
 		out, err := api.ec2.DescribeRegions(ctx, &ec2.DescribeRegionsInput{AllRegions: awssdk.Bool(true)})
-		if p.lacks(ctx, err, "the region is not checked") {
+		if p.unimplemented(ctx, err, "the region is not checked") {
 			return true, nil
 		}
 		var lookup *net.DNSError

@@ -59,7 +59,7 @@ func (p *Provider) findImage(ctx context.Context, os *provisionrv1.OperatingSyst
 // defaultImage finds Debian's official image by its public parameter, or else by name.
 func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingSystem, goarch string) (image, error) {
 	if os.GetDistribution() != "debian" {
-		return image{}, provider.Errorf(provider.Invalid, "provider aws has no image of %s of its own: choose one", os.GetDistribution())
+		return image{}, provider.Errorf(provider.Invalid, "provider aws has no default image for %s: choose one with spec.image", os.GetDistribution())
 	}
 	api, err := p.api(ctx)
 	if err != nil {
@@ -75,7 +75,7 @@ func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingS
 	found, err := p.newestImage(ctx, debianOwner, name, goarch)
 	if provider.KindOf(err) == provider.Invalid && api.foreign {
 		// Unsafe at AWS, where anybody may publish an image of that name. A foreign server has only its operator's images.
-		p.warnOnce(ctx, "debian's account has no image here: any owner's will do", "name", name)
+		p.warnOnce(ctx, "found no image owned by Debian; accepting any owner", "name", name)
 		return p.newestImage(ctx, anyOwner, name, goarch)
 	}
 	return found, err
@@ -92,7 +92,7 @@ func (p *Provider) imageByParameter(ctx context.Context, name, goarch string) (i
 		return image{}, provider.Errorf(provider.NotFound, "cannot read parameter %s: ec2 is not aws's own, and no endpoint of ssm is configured", name)
 	}
 	out, err := api.ssm.GetParameter(ctx, &ssm.GetParameterInput{Name: awssdk.String(name)})
-	if p.lacks(ctx, err, "there are no parameters") {
+	if p.unimplemented(ctx, err, "there are no parameters") {
 		return image{}, provider.Errorf(provider.NotFound, "cannot read parameter %s: the server at the endpoint of ssm has none", name)
 	}
 	if err != nil {
@@ -120,14 +120,14 @@ func (p *Provider) imageByID(ctx context.Context, id, goarch string) (image, err
 	if at < 0 {
 		return image{}, provider.Errorf(provider.Invalid, "there is no image %q in region %s", id, p.config.Spec.GetRegion())
 	}
-	if problem := unfit(out.Images[at], goarch); problem != "" {
+	if problem := imageProblem(out.Images[at], goarch); problem != "" {
 		return image{}, provider.Errorf(provider.Invalid, "image %s %s", id, problem)
 	}
 	return imageOf(out.Images[at]), nil
 }
 
-// unfit returns why machines cannot boot from an image, or "". It ignores attributes that the server omits.
-func unfit(i types.Image, goarch string) string {
+// imageProblem returns why machines cannot boot from an image, or "". It ignores attributes that the server omits.
+func imageProblem(i types.Image, goarch string) string {
 	switch {
 	case i.State != "" && i.State != types.ImageStateAvailable:
 		return "is " + string(i.State)
@@ -179,7 +179,7 @@ func (p *Provider) newestImage(ctx context.Context, owner, name, goarch string) 
 			return image{}, p.classify(ctx, "find image "+name, err)
 		}
 		for _, i := range page.Images {
-			if unfit(i, goarch) == "" && matches.MatchString(awssdk.ToString(i.Name)) && ownedBy(i, owner) && (newest == nil || newer(i, *newest)) {
+			if imageProblem(i, goarch) == "" && matches.MatchString(awssdk.ToString(i.Name)) && ownedBy(i, owner) && (newest == nil || newer(i, *newest)) {
 				newest = &i
 			}
 		}

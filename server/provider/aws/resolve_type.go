@@ -62,7 +62,7 @@ func (p *Provider) findTypes(ctx context.Context, h *provisionrv1.Hardware, goar
 		return unchecked(h), "", nil
 	}
 	if len(h.GetTypes()) == 0 {
-		chosen := leastTypes(all, h, goarch, spot)
+		chosen := cheapestTypes(all, h, goarch, spot)
 		if len(chosen) == 0 {
 			return nil, "", provider.Errorf(provider.Invalid, "region %s has no instance type for %s with %d cpus and %d MiB of memory",
 				p.config.Spec.GetRegion(), goarch, h.GetCpus(), h.GetMemoryMib())
@@ -100,7 +100,7 @@ func unchecked(h *provisionrv1.Hardware) []machineType {
 // suits checks a type that the wish names against the rest of the wish.
 func suits(t machineType, h *provisionrv1.Hardware, goarch string) error {
 	switch {
-	case !has(t.architectures, types.ArchitectureType(ec2Architecture(goarch))):
+	case !emptyOrContains(t.architectures, types.ArchitectureType(ec2Architecture(goarch))):
 		return provider.Errorf(provider.Invalid, "instance type %s is not for %s", t.name, goarch)
 	case t.cpus < h.GetCpus() || t.memory < h.GetMemoryMib():
 		return provider.Errorf(provider.Invalid, "instance type %s has %d cpus and %d MiB of memory, fewer than %d and %d",
@@ -111,9 +111,9 @@ func suits(t machineType, h *provisionrv1.Hardware, goarch string) error {
 	return nil
 }
 
-// leastTypes returns the suitable current-generation types with the lowest estimated price. Above smallCpus, burstable types rank
+// cheapestTypes returns the suitable current-generation types with the lowest estimated price. Above smallCpus, burstable types rank
 // last, because such machines are expected to be busy.
-func leastTypes(all []machineType, h *provisionrv1.Hardware, goarch string, spot bool) []machineType {
+func cheapestTypes(all []machineType, h *provisionrv1.Hardware, goarch string, spot bool) []machineType {
 	memory := cmp.Or(h.GetMemoryMib(), leastMemoryMiB)
 	var fit []machineType
 	for _, t := range all {
@@ -123,7 +123,7 @@ func leastTypes(all []machineType, h *provisionrv1.Hardware, goarch string, spot
 	}
 	small := h.GetCpus() <= smallCpus
 	slices.SortFunc(fit, func(a, b machineType) int {
-		return cmp.Or(compare(a.storage, b.storage), compare(!small && a.burstable, !small && b.burstable), cmp.Compare(a.price(), b.price()), cmp.Compare(a.name, b.name))
+		return cmp.Or(compareBool(a.storage, b.storage), compareBool(!small && a.burstable, !small && b.burstable), cmp.Compare(a.price(), b.price()), cmp.Compare(a.name, b.name))
 	})
 	return fit[:min(typesChosen, len(fit))]
 }
@@ -139,7 +139,7 @@ func (p *Provider) types(ctx context.Context) ([]machineType, error) {
 		pages := ec2.NewDescribeInstanceTypesPaginator(api.ec2, &ec2.DescribeInstanceTypesInput{MaxResults: awssdk.Int32(typePage)})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
-			if p.lacks(ctx, err, "instance types are taken as the pool names them") {
+			if p.unimplemented(ctx, err, "instance types are taken as the pool names them") {
 				return nil, nil
 			}
 			if err != nil {
@@ -158,10 +158,10 @@ func (p *Provider) types(ctx context.Context) ([]machineType, error) {
 func typeOf(t types.InstanceTypeInfo) machineType {
 	m := machineType{
 		name: string(t.InstanceType), current: t.CurrentGeneration == nil || *t.CurrentGeneration, burstable: awssdk.ToBool(t.BurstablePerformanceSupported),
-		spot:    has(t.SupportedUsageClasses, types.UsageClassTypeSpot),
-		demand:  has(t.SupportedUsageClasses, types.UsageClassTypeOnDemand),
-		ebs:     has(t.SupportedRootDeviceTypes, types.RootDeviceTypeEbs),
-		hvm:     has(t.SupportedVirtualizationTypes, types.VirtualizationTypeHvm),
+		spot:    emptyOrContains(t.SupportedUsageClasses, types.UsageClassTypeSpot),
+		demand:  emptyOrContains(t.SupportedUsageClasses, types.UsageClassTypeOnDemand),
+		ebs:     emptyOrContains(t.SupportedRootDeviceTypes, types.RootDeviceTypeEbs),
+		hvm:     emptyOrContains(t.SupportedVirtualizationTypes, types.VirtualizationTypeHvm),
 		special: awssdk.ToBool(t.BareMetal) || t.GpuInfo != nil || t.FpgaInfo != nil || t.InferenceAcceleratorInfo != nil || t.MediaAcceleratorInfo != nil || t.NeuronInfo != nil,
 		storage: awssdk.ToBool(t.InstanceStorageSupported),
 		ipv6:    t.NetworkInfo == nil || awssdk.ToBool(t.NetworkInfo.Ipv6Supported),
@@ -180,8 +180,10 @@ func typeOf(t types.InstanceTypeInfo) machineType {
 	return m
 }
 
-// has reports whether the list is empty or contains the value.
-func has[T comparable](all []T, value T) bool { return len(all) == 0 || slices.Contains(all, value) }
+// emptyOrContains reports whether the list is empty or contains the value.
+func emptyOrContains[T comparable](all []T, value T) bool {
+	return len(all) == 0 || slices.Contains(all, value)
+}
 
 // offerings returns the types offered in each zone, or nil if the server does not report them.
 func (p *Provider) offerings(ctx context.Context) (map[string]map[string]bool, error) {
@@ -196,11 +198,11 @@ func (p *Provider) offerings(ctx context.Context) (map[string]map[string]bool, e
 		})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
-			if p.lacks(ctx, err, "every type counts as offered in every zone") {
+			if p.unimplemented(ctx, err, "every type counts as offered in every zone") {
 				return nil, nil
 			}
 			if err != nil {
-				return nil, p.classify(ctx, "list what the zones offer", err)
+				return nil, p.classify(ctx, "list instance type offerings", err)
 			}
 			for _, o := range page.InstanceTypeOfferings {
 				zone := awssdk.ToString(o.Location)

@@ -43,7 +43,7 @@ func ruleOf(r provider.FirewallRule, groups map[string]string) (rule, error) {
 	case "all":
 		out = rule{protocol: "-1", from: noPort, to: noPort}
 	default:
-		return out, provider.Errorf(provider.Invalid, "security groups know no protocol %q", r.Protocol)
+		return out, provider.Errorf(provider.Invalid, "security groups do not support protocol %q", r.Protocol)
 	}
 	switch {
 	case r.Pool != "":

@@ -134,8 +134,8 @@ func narrow(n int) (rules []provider.FirewallRule) {
 }
 
 func TestPlanTellsOfManyRules(t *testing.T) {
-	for n, want := range map[int]string{60: "", 61: "61 rules for IPv4, so that machines are in up to 2 security groups", 301: "unless the account's quota", 1001: "more than the 1000 that EC2 has"} {
-		lines, err := room(narrow(n))
+	for n, want := range map[int]string{60: "", 61: "61 rules for IPv4, so that machines are in up to 2 security groups", 301: "unless the account's quota", 1001: "more than the 1000 that EC2 allows"} {
+		lines, err := checkRuleCount(narrow(n))
 		if got := fmt.Sprint(lines, err); !strings.Contains(got, want) || want == "" && len(lines) > 0 || (err != nil) != (n > 1000) {
 			t.Errorf("a plan of %d rules says %s", n, got)
 		}

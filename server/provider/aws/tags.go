@@ -32,14 +32,14 @@ const tagLimit = 50
 
 // machineTags returns the tags of a machine's resources, sorted by key. Provisionr's tags override the pool's labels.
 func machineTags(r *provisionrv1.LaunchRequest) []types.Tag {
-	all := allowed(r.GetLabels())
+	all := usableLabels(r.GetLabels())
 	all[tagCluster], all[tagPool], all[tagMachine] = r.GetClusterId(), r.GetPool(), r.GetMachineId()
 	all[tagSlot], all[tagName] = r.GetSlot(), r.GetSlot()
 	return tagsOf(all)
 }
 
-// allowed returns the labels without those that have AWS's reserved prefix.
-func allowed(labels map[string]string) map[string]string {
+// usableLabels returns the labels without those that have AWS's reserved prefix.
+func usableLabels(labels map[string]string) map[string]string {
 	all := map[string]string{}
 	for key, value := range labels {
 		if !strings.HasPrefix(strings.ToLower(key), "aws:") {
@@ -49,15 +49,15 @@ func allowed(labels map[string]string) map[string]string {
 	return all
 }
 
-// groupTags are those of a pool's first security group, and partTags those of the nth.
+// groupTags are those of a pool's first security group, and overflowTags those of the nth.
 func (p *Provider) groupTags(pool string, labels map[string]string) map[string]string {
-	all := allowed(labels)
+	all := usableLabels(labels)
 	all[tagCluster], all[tagPool], all[tagName] = p.config.ClusterID, pool, groupName(p.config.ClusterID, pool)
 	return all
 }
 
-func (p *Provider) partTags(pool string, n int, labels map[string]string) map[string]string {
-	all := allowed(labels)
+func (p *Provider) overflowTags(pool string, n int, labels map[string]string) map[string]string {
+	all := usableLabels(labels)
 	all[tagCluster], all[tagMore], all[tagName] = p.config.ClusterID, pool, groupName(p.config.ClusterID, pool)+"+"+strconv.Itoa(n)
 	return all
 }
@@ -65,8 +65,8 @@ func (p *Provider) partTags(pool string, n int, labels map[string]string) map[st
 // byTag is the prefix of a tag selector, as in tag:KEY=VALUE.
 const byTag = "tag:"
 
-// called returns the names by which a manifest may select a resource: its id, its Name tag, and a selector for each tag.
-func called(id string, tags []types.Tag) []string {
+// selectorsOf returns the names by which a manifest may select a resource: its id, its Name tag, and a selector for each tag.
+func selectorsOf(id string, tags []types.Tag) []string {
 	names := []string{id}
 	if name := tag(tags, tagName); name != "" {
 		names = append(names, name)
@@ -110,8 +110,8 @@ func filter(name string, values ...string) types.Filter {
 	return types.Filter{Name: awssdk.String(name), Values: values}
 }
 
-// own returns the filter for this cluster's resources.
-func (p *Provider) own() types.Filter { return filter("tag:"+tagCluster, p.config.ClusterID) }
+// clusterFilter returns the filter for this cluster's resources.
+func (p *Provider) clusterFilter() types.Filter { return filter("tag:"+tagCluster, p.config.ClusterID) }
 
 // belongs reports whether the tags match this cluster and, unless machineID is "", that machine. It repeats the filters' check, so
 // that a server that ignores filters cannot cause a wrong change or deletion.

@@ -49,7 +49,7 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 		}
 	}
 	if len(ids) > 0 {
-		if err := p.markDisks(ctx, found); err != nil {
+		if err := p.tagLegacyDisks(ctx, found); err != nil {
 			return err
 		}
 		return p.terminate(ctx, machineID, ids)
@@ -74,7 +74,7 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 		}
 	}
 	if !kept {
-		return provider.Errorf(provider.Unknown, "cannot prune machine %s: its instance %s is not there", machineID, keep)
+		return provider.Errorf(provider.Unknown, "cannot prune machine %s: its instance %s was not found", machineID, keep)
 	}
 	if len(ids) == 0 {
 		return nil
@@ -111,7 +111,7 @@ func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover
 	if err != nil {
 		return nil, err
 	}
-	filters := []types.Filter{p.own(), filter("status", "available")}
+	filters := []types.Filter{p.clusterFilter(), filter("status", "available")}
 	if machineID != "" {
 		filters = append(filters, filter("tag:"+tagMachine, escaped(machineID)))
 	}
@@ -119,7 +119,7 @@ func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover
 	volumes := ec2.NewDescribeVolumesPaginator(api.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for volumes.HasMorePages() {
 		page, err := volumes.NextPage(ctx)
-		if p.lacks(ctx, err, noVolumes) {
+		if p.unimplemented(ctx, err, noVolumes) {
 			break
 		}
 		if err != nil {
@@ -134,7 +134,7 @@ func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover
 	interfaces := ec2.NewDescribeNetworkInterfacesPaginator(api.ec2, &ec2.DescribeNetworkInterfacesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for interfaces.HasMorePages() {
 		page, err := interfaces.NextPage(ctx)
-		if p.lacks(ctx, err, "network interfaces that outlive their machine are not found") {
+		if p.unimplemented(ctx, err, "network interfaces that outlive their machine are not found") {
 			break
 		}
 		if err != nil {

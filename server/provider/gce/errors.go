@@ -20,8 +20,8 @@ import (
 // (https://cloud.google.com/compute/docs/api-rate-limits), but an earlier retry is cheap.
 const throttledFor = 5 * time.Second
 
-// failed converts a client library error to a provider error. The kind is Unknown unless the call certainly had no effect.
-func (p *Provider) failed(verb string, err error) error {
+// classify converts a client library error to a provider error. The kind is Unknown unless the call certainly had no effect.
+func (p *Provider) classify(verb string, err error) error {
 	var own *provider.Error
 	var answered *googleapi.Error
 	var token *tokenError
@@ -34,8 +34,8 @@ func (p *Provider) failed(verb string, err error) error {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return provider.Errorf(provider.Unknown, "gce: cannot %s: %w", verb, err)
 	case errors.As(err, &answered):
-		return p.refused(verb, answered)
-	case errors.As(err, &token) && token.passing():
+		return p.classifyResponse(verb, answered)
+	case errors.As(err, &token) && token.temporary():
 		return provider.Errorf(provider.Unknown, "gce: cannot %s: %s", verb, token.Error())
 	case errors.As(err, &token):
 		return credentialsError()
@@ -47,10 +47,10 @@ func (p *Provider) failed(verb string, err error) error {
 	return provider.Errorf(provider.Unknown, "gce: cannot %s: %w", verb, err)
 }
 
-// refused classifies an error response (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-reference).
-func (p *Provider) refused(verb string, e *googleapi.Error) error {
+// classifyResponse classifies an error response (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-reference).
+func (p *Provider) classifyResponse(verb string, e *googleapi.Error) error {
 	reason := reasonOf(e)
-	message := public(e.Message)
+	message := redactMetadata(e.Message)
 	if message == "" {
 		message = http.StatusText(e.Code)
 	}
@@ -67,7 +67,7 @@ func (p *Provider) refused(verb string, e *googleapi.Error) error {
 		return provider.Errorf(provider.QuotaExceeded, "gce: cannot %s: %s", verb, message)
 	case e.Code == http.StatusForbidden:
 		return provider.Errorf(provider.Unauthorized, "gce: cannot %s: the credentials (%s) lack a permission in project %s: %s; grant them the role Compute Admin", verb, chain, p.project, message)
-	case saying(e, http.StatusNotFound, "notFound"):
+	case hasReason(e, http.StatusNotFound, "notFound"):
 		return provider.Errorf(provider.NotFound, "gce: cannot %s: %s", verb, message)
 	case reason == "resourceNotReady", reason == "resourceInUseByAnotherResource", e.Code == http.StatusConflict, e.Code == http.StatusPreconditionFailed:
 		return &provider.Error{Kind: provider.Unknown, Message: fmt.Sprintf("gce: cannot %s: %s", verb, message), Err: e}
@@ -84,8 +84,8 @@ func reasonOf(e *googleapi.Error) string {
 	return e.Errors[0].Reason
 }
 
-// public removes quoted instance metadata from a message, because the user-data contains a token.
-func public(message string) string {
+// redactMetadata removes quoted instance metadata from a message, because the user-data contains a token.
+func redactMetadata(message string) string {
 	before, _, quotes := strings.Cut(message, "resource.metadata")
 	if !quotes {
 		before, _, quotes = strings.Cut(message, "user-data")
@@ -102,14 +102,14 @@ func conflict(err error) bool {
 	return errors.As(err, &e) && e.Code == http.StatusConflict
 }
 
-// lacks reports whether err may mean that the server does not implement the method, as is possible outside Google. It logs each
+// unimplemented reports whether err may mean that the server does not implement the method, as is possible outside Google. It logs each
 // fallback once.
-func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
+func (p *Provider) unimplemented(ctx context.Context, err error, without string) bool {
 	var e *googleapi.Error
 	if !errors.As(err, &e) || e.Code != http.StatusNotFound && e.Code != http.StatusMethodNotAllowed && e.Code != http.StatusNotImplemented {
 		return false
 	}
-	if _, logged := p.lacking.LoadOrStore(without, true); !logged {
+	if _, logged := p.warned.LoadOrStore(without, true); !logged {
 		p.log.WarnContext(ctx, "the server lacks a method: "+without, "status", e.Code)
 	}
 	return true
@@ -119,12 +119,12 @@ func (p *Provider) lacks(ctx context.Context, err error, without string) bool {
 // count.
 func absent(err error, name string) bool {
 	var e *googleapi.Error
-	return saying(err, http.StatusNotFound, "notFound") && errors.As(err, &e) && (strings.Contains(e.Message, name) || !strings.Contains(e.Message, "projects/"))
+	return hasReason(err, http.StatusNotFound, "notFound") && errors.As(err, &e) && (strings.Contains(e.Message, name) || !strings.Contains(e.Message, "projects/"))
 }
 
-// saying reports whether the API itself returned that status and reason. A response without an API message may come from a proxy. A
+// hasReason reports whether the API itself returned that status and reason. A response without an API message may come from a proxy. A
 // missing reason is accepted.
-func saying(err error, status int, reason string) bool {
+func hasReason(err error, status int, reason string) bool {
 	var e *googleapi.Error
 	return errors.As(err, &e) && e.Code == status && e.Message != "" && (reasonOf(e) == reason || len(e.Errors) == 0)
 }
@@ -136,16 +136,16 @@ func retryAfter(h http.Header) time.Duration {
 	return throttledFor
 }
 
-// opFailed returns the classified error of a finished operation, or nil.
-func opFailed(verb string, o *compute.Operation) error {
+// operationError returns the classified error of a finished operation, or nil.
+func operationError(verb string, o *compute.Operation) error {
 	if o.Error == nil || len(o.Error.Errors) == 0 {
 		if o.HttpErrorStatusCode != 0 {
-			return provider.Errorf(provider.Unknown, "gce: cannot %s: %s", verb, public(o.HttpErrorMessage))
+			return provider.Errorf(provider.Unknown, "gce: cannot %s: %s", verb, redactMetadata(o.HttpErrorMessage))
 		}
 		return nil
 	}
 	first := o.Error.Errors[0]
-	return provider.Errorf(codeKind(first.Code, o.HttpErrorStatusCode), "gce: cannot %s: %s: %s", verb, first.Code, public(first.Message))
+	return provider.Errorf(codeKind(first.Code, o.HttpErrorStatusCode), "gce: cannot %s: %s: %s", verb, first.Code, redactMetadata(first.Message))
 }
 
 // codeKind classifies the error code of an operation

@@ -22,19 +22,19 @@ type change struct {
 // EnsureFirewall implements provider.FirewallGroups. A source pool that has no group yet gets its deny rules.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	link := p.networkLink(f.Network)
-	home := projectOf(link)
-	api, all, err := p.firewalls(ctx, home)
+	project := projectOf(link)
+	api, all, err := p.firewalls(ctx, project)
 	if err != nil {
 		return err
 	}
-	p.used.Store(home, true)
+	p.used.Store(project, true)
 	c := p.difference(f, all)
 	for _, source := range f.Pools()[1:] {
 		if len(p.groupOf(source, all)) == 0 {
 			c.insert = append(c.insert, p.denials(source, link)...)
 		}
 	}
-	return p.apply(ctx, api, home, c)
+	return p.apply(ctx, api, project, c)
 }
 
 // PlanFirewall implements provider.FirewallGroups.
@@ -76,18 +76,18 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 
 // Firewalls implements provider.FirewallGroups.
 func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
-	homes, err := p.homes(ctx)
+	projects, err := p.firewallProjects(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var pools []string
-	for _, home := range homes {
-		_, all, err := p.firewalls(ctx, home)
+	for _, project := range projects {
+		_, all, err := p.firewalls(ctx, project)
 		if err != nil {
 			return nil, err
 		}
 		for _, x := range all {
-			if d, ok := p.described(x); ok {
+			if d, ok := p.parseDescription(x); ok {
 				pools = append(pools, d.pool)
 			}
 		}
@@ -98,12 +98,12 @@ func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
 
 // DeleteFirewall implements provider.FirewallGroups.
 func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
-	homes, err := p.homes(ctx)
+	projects, err := p.firewallProjects(ctx)
 	if err != nil {
 		return err
 	}
-	for _, home := range homes {
-		if err := p.deleteIn(ctx, home, pool); err != nil {
+	for _, project := range projects {
+		if err := p.deleteIn(ctx, project, pool); err != nil {
 			return err
 		}
 	}
@@ -111,22 +111,22 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 }
 
 // deleteIn deletes a pool's rules in one project. It checks that no instance uses them, because the API does not.
-func (p *Provider) deleteIn(ctx context.Context, home, pool string) error {
-	api, all, err := p.firewalls(ctx, home)
+func (p *Provider) deleteIn(ctx context.Context, project, pool string) error {
+	api, all, err := p.firewalls(ctx, project)
 	if err != nil {
 		return err
 	}
 	var c change
 	own := p.groupOf(pool, all)
 	for _, x := range all {
-		d, ours := p.described(x)
+		d, ours := p.parseDescription(x)
 		// Rules that users added for the tag are deleted too, except in a shared network's host project.
-		if slices.Contains(own, x) && (ours || home == p.project) || ours && d.from == poolSource+pool {
+		if slices.Contains(own, x) && (ours || project == p.project) || ours && d.from == poolSource+pool {
 			c.remove = append(c.remove, x.Name)
 		}
 	}
 	if len(own) == 0 {
-		return p.apply(ctx, api, home, c)
+		return p.apply(ctx, api, project, c)
 	}
 	for i, err := range p.instances(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")") {
 		if err != nil {
@@ -136,22 +136,22 @@ func (p *Provider) deleteIn(ctx context.Context, home, pool string) error {
 			return provider.Errorf(provider.Unknown, "gce: the firewall group of pool %s is used by instance %s", pool, i.Name)
 		}
 	}
-	return p.apply(ctx, api, home, c)
+	return p.apply(ctx, api, project, c)
 }
 
-// homes returns the projects that may hold this provider's rules: its own, and the host project of a shared network
+// firewallProjects returns the projects that may hold this provider's rules: its own, and the host project of a shared network
 // (https://cloud.google.com/vpc/docs/shared-vpc). Without permission to look it up, only host projects already used are included.
-func (p *Provider) homes(ctx context.Context) ([]string, error) {
+func (p *Provider) firewallProjects(ctx context.Context) ([]string, error) {
 	api, err := p.api(ctx)
 	if err != nil {
 		return nil, err
 	}
 	host, err := provider.Cached(ctx, &p.cache, "host project", cacheTTL, func() (string, error) {
 		found, err := api.Projects.GetXpnHost(p.project).Context(ctx).Do()
-		if p.lacks(ctx, err, "host projects of shared networks are not asked for") {
+		if p.unimplemented(ctx, err, "host projects of shared networks are not asked for") {
 			return "", nil
 		}
-		if err = p.failed("look for the host project", err); provider.KindOf(err) == provider.Unauthorized {
+		if err = p.classify("look for the host project", err); provider.KindOf(err) == provider.Unauthorized {
 			return "", nil
 		}
 		if err != nil {
@@ -162,43 +162,43 @@ func (p *Provider) homes(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	homes := []string{p.project}
-	add := func(home string) {
-		if home != "" && !slices.Contains(homes, home) {
-			homes = append(homes, home)
+	projects := []string{p.project}
+	add := func(project string) {
+		if project != "" && !slices.Contains(projects, project) {
+			projects = append(projects, project)
 		}
 	}
 	add(host)
-	p.used.Range(func(home, _ any) bool {
-		name, _ := home.(string)
+	p.used.Range(func(project, _ any) bool {
+		name, _ := project.(string)
 		add(name)
 		return true
 	})
-	return homes, nil
+	return projects, nil
 }
 
 // firewalls returns the client and all firewall rules of a project, which are few enough to list unfiltered.
-func (p *Provider) firewalls(ctx context.Context, home string) (*compute.Service, []*compute.Firewall, error) {
+func (p *Provider) firewalls(ctx context.Context, project string) (*compute.Service, []*compute.Firewall, error) {
 	api, err := p.api(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	var incomplete error
-	all, err := collect(ctx, api.Firewalls.List(home).MaxResults(listPage).Pages, func(page *compute.FirewallList) []*compute.Firewall {
+	all, err := collect(ctx, api.Firewalls.List(project).MaxResults(listPage).Pages, func(page *compute.FirewallList) []*compute.Firewall {
 		if page.Warning != nil && incomplete == nil {
-			incomplete = p.complete("firewall rules", nil, page.Warning.Code)
+			incomplete = p.checkComplete("firewall rules", nil, page.Warning.Code)
 		}
 		return page.Items
 	})
-	return api, all, inconclusive(p.shared(home, p.failed("list firewall rules", cmp.Or(err, incomplete))))
+	return api, all, inconclusive(p.explainSharedNetwork(project, p.classify("list firewall rules", cmp.Or(err, incomplete))))
 }
 
-// shared explains the permissions that a shared network requires in its host project.
-func (p *Provider) shared(home string, err error) error {
-	if home == p.project || provider.KindOf(err) != provider.Unauthorized {
+// explainSharedNetwork explains the permissions that a shared network requires in its host project.
+func (p *Provider) explainSharedNetwork(project string, err error) error {
+	if project == p.project || provider.KindOf(err) != provider.Unauthorized {
 		return err
 	}
-	return provider.Errorf(provider.Unauthorized, "%w; the firewall rules of a shared network belong to its project: grant the role Compute Security Admin in %s as well", err, home)
+	return provider.Errorf(provider.Unauthorized, "%w; the firewall rules of a shared network belong to its project: grant the role Compute Security Admin in %s as well", err, project)
 }
 
 // groupOf returns the rules that target a pool's tag and nothing else.
@@ -219,7 +219,7 @@ func (p *Provider) difference(f provider.Firewall, all []*compute.Firewall) chan
 	for _, x := range p.groupOf(f.Pool, all) {
 		has[x.Name] = x
 	}
-	for _, wanted := range p.wanted(f) {
+	for _, wanted := range p.wantedRules(f) {
 		switch x := has[wanted.Name]; {
 		case x == nil:
 			c.insert = append(c.insert, wanted)
@@ -233,7 +233,7 @@ func (p *Provider) difference(f provider.Firewall, all []*compute.Firewall) chan
 }
 
 // apply asks for all changes, then waits for all of them.
-func (p *Provider) apply(ctx context.Context, api *compute.Service, home string, c change) error {
+func (p *Provider) apply(ctx context.Context, api *compute.Service, project string, c change) error {
 	type asked struct {
 		verb   string
 		o      *compute.Operation
@@ -247,64 +247,64 @@ func (p *Provider) apply(ctx context.Context, api *compute.Service, home string,
 		case err == nil:
 			at = append(at, asked{verb, o, wanted})
 		case conflict(err) && wanted != nil:
-			failed = append(failed, p.takeOver(ctx, api, home, wanted))
+			failed = append(failed, p.takeOver(ctx, api, project, wanted))
 		case absent(err, name) && wanted == nil:
 		default:
-			failed = append(failed, provider.InvalidIfMissing(p.shared(home, p.failed(verb, err))))
+			failed = append(failed, provider.InvalidIfMissing(p.explainSharedNetwork(project, p.classify(verb, err))))
 		}
 	}
 	for _, x := range c.insert {
-		o, err := api.Firewalls.Insert(home, x).Context(ctx).Do()
+		o, err := api.Firewalls.Insert(project, x).Context(ctx).Do()
 		ask("insert", x.Name, x, o, err)
 	}
 	for _, x := range c.patch {
-		o, err := p.patch(ctx, api, home, x)
+		o, err := p.patch(ctx, api, project, x)
 		ask("patch", x.Name, x, o, err)
 	}
 	for _, name := range c.remove {
-		o, err := api.Firewalls.Delete(home, name).Context(ctx).Do()
+		o, err := api.Firewalls.Delete(project, name).Context(ctx).Do()
 		ask("delete", name, nil, o, err)
 	}
 	for _, a := range at {
-		o, err := p.done(ctx, api, a.verb, "", a.o)
+		o, err := p.awaitOperation(ctx, api, a.verb, "", a.o)
 		switch {
 		case err != nil:
 			failed = append(failed, err)
 		case alreadyExists(o) && a.wanted != nil:
-			failed = append(failed, p.takeOver(ctx, api, home, a.wanted))
+			failed = append(failed, p.takeOver(ctx, api, project, a.wanted))
 		default:
-			failed = append(failed, provider.InvalidIfMissing(opFailed(a.verb, o)))
+			failed = append(failed, provider.InvalidIfMissing(operationError(a.verb, o)))
 		}
 	}
-	return worst(failed)
+	return joinErrors(failed)
 }
 
 // patch updates a rule, or recreates it if the server cannot patch. Empty sources are sent explicitly, because a patch keeps
 // omitted fields.
-func (p *Provider) patch(ctx context.Context, api *compute.Service, home string, wanted *compute.Firewall) (*compute.Operation, error) {
+func (p *Provider) patch(ctx context.Context, api *compute.Service, project string, wanted *compute.Firewall) (*compute.Operation, error) {
 	forced := *wanted
 	forced.ForceSendFields = []string{"Disabled", "SourceRanges", "SourceTags"}
-	o, err := api.Firewalls.Patch(home, wanted.Name, &forced).Context(ctx).Do()
-	if !p.lacks(ctx, err, "firewall rules that change are deleted and created again") {
+	o, err := api.Firewalls.Patch(project, wanted.Name, &forced).Context(ctx).Do()
+	if !p.unimplemented(ctx, err, "firewall rules that change are deleted and created again") {
 		return o, err
 	}
 	verb := "delete firewall rule " + wanted.Name
-	o, err = api.Firewalls.Delete(home, wanted.Name).Context(ctx).Do()
+	o, err = api.Firewalls.Delete(project, wanted.Name).Context(ctx).Do()
 	if err == nil {
-		err = p.finish(ctx, api, verb, "", o)
+		err = p.awaitSuccess(ctx, api, verb, "", o)
 	}
 	if err != nil && !absent(err, wanted.Name) {
-		return nil, p.failed(verb, err)
+		return nil, p.classify(verb, err)
 	}
-	return api.Firewalls.Insert(home, wanted).Context(ctx).Do()
+	return api.Firewalls.Insert(project, wanted).Context(ctx).Do()
 }
 
 // takeOver updates a rule that already exists although the list did not show it.
-func (p *Provider) takeOver(ctx context.Context, api *compute.Service, home string, wanted *compute.Firewall) error {
+func (p *Provider) takeOver(ctx context.Context, api *compute.Service, project string, wanted *compute.Firewall) error {
 	verb := "patch firewall rule " + wanted.Name
-	x, err := api.Firewalls.Get(home, wanted.Name).Context(ctx).Do()
+	x, err := api.Firewalls.Get(project, wanted.Name).Context(ctx).Do()
 	if err != nil {
-		return inconclusive(p.failed(verb, err))
+		return inconclusive(p.classify(verb, err))
 	}
 	if same(x, wanted) {
 		return nil
@@ -312,15 +312,15 @@ func (p *Provider) takeOver(ctx context.Context, api *compute.Service, home stri
 	if len(x.TargetTags) != 1 || x.TargetTags[0] != wanted.TargetTags[0] {
 		return provider.Errorf(provider.Invalid, "gce: a firewall rule %s that is not ours exists", wanted.Name)
 	}
-	o, err := p.patch(ctx, api, home, wanted)
+	o, err := p.patch(ctx, api, project, wanted)
 	if err != nil {
-		return provider.InvalidIfMissing(p.failed(verb, err))
+		return provider.InvalidIfMissing(p.classify(verb, err))
 	}
-	return provider.InvalidIfMissing(p.finish(ctx, api, verb, "", o))
+	return provider.InvalidIfMissing(p.awaitSuccess(ctx, api, verb, "", o))
 }
 
-// worst joins errors. The kind is Unknown if any of them is, otherwise that of the first.
-func worst(all []error) error {
+// joinErrors joins errors. The kind is Unknown if any of them is, otherwise that of the first.
+func joinErrors(all []error) error {
 	all = slices.DeleteFunc(all, func(err error) bool { return err == nil })
 	switch len(all) {
 	case 0:

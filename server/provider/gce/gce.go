@@ -65,7 +65,7 @@ type Provider struct {
 
 	cache     provider.Cache
 	leftovers leftovers
-	lacking   sync.Map // fallback warnings already logged
+	warned    sync.Map // fallback warnings already logged
 	used      sync.Map // projects whose firewall rules were changed
 }
 
@@ -80,7 +80,7 @@ func New(c Config) (*Provider, error) {
 	case c.Spec.GetProject() == "" || c.Spec.GetRegion() == "":
 		return nil, provider.Errorf(provider.Invalid, "gce: project and region are required")
 	case c.ClusterID == "" || labelValue(c.ClusterID) != c.ClusterID:
-		return nil, provider.Errorf(provider.Invalid, "gce: cluster id %q cannot be a label's value", c.ClusterID)
+		return nil, provider.Errorf(provider.Invalid, "gce: cluster id %q is not a valid label value", c.ClusterID)
 	}
 	if _, err := endpointOf(c.Spec.GetCompute()); err != nil {
 		return nil, err

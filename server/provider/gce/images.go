@@ -29,14 +29,14 @@ func (p *Provider) image(ctx context.Context, api *compute.Service, w *provision
 				project, name = parts[1], parts[4]
 			}
 			found, err := api.Images.Get(project, base(name)).Context(ctx).Do()
-			return p.imageOr(ctx, api, "image", project, base(name), found, err)
+			return p.imageOrSuggest(ctx, api, "image", project, base(name), found, err)
 		case i.GetName() != "":
 			return p.imageNamed(ctx, api, cmp.Or(i.GetOwner(), p.project), i.GetName(), architecture)
 		case i.GetFamily() != "":
 			project := cmp.Or(i.GetOwner(), p.project)
 			return p.newestOf(ctx, api, project, i.GetFamily(), architecture)
 		}
-		project, family, err := ownImages(w.GetOs(), architecture)
+		project, family, err := officialImages(w.GetOs(), architecture)
 		if err != nil {
 			return nil, err
 		}
@@ -54,9 +54,9 @@ func (p *Provider) image(ctx context.Context, api *compute.Service, w *provision
 	return found, nil
 }
 
-// ownImages returns the project and family of a distribution's official images
+// officialImages returns the project and family of a distribution's official images
 // (https://cloud.google.com/compute/docs/images/os-details).
-func ownImages(os *provisionrv1.OperatingSystem, architecture string) (project, family string, err error) {
+func officialImages(os *provisionrv1.OperatingSystem, architecture string) (project, family string, err error) {
 	switch os.GetDistribution() {
 	case "debian":
 		family = "debian-" + os.GetRelease()
@@ -84,17 +84,17 @@ func ownImages(os *provisionrv1.OperatingSystem, architecture string) (project, 
 // newestOf returns the newest image of a family.
 func (p *Provider) newestOf(ctx context.Context, api *compute.Service, project, family, architecture string) (*compute.Image, error) {
 	found, err := api.Images.GetFromFamily(project, family).Context(ctx).Do()
-	if err != nil && !absent(err, family) && p.lacks(ctx, err, "image families are looked up in the list of images") {
+	if err != nil && !absent(err, family) && p.unimplemented(ctx, err, "image families are looked up in the list of images") {
 		all, listErr := p.images(ctx, api, project, "")
 		if listErr != nil {
-			return nil, p.failed("list the images of project "+project, listErr)
+			return nil, p.classify("list the images of project "+project, listErr)
 		}
 		if newest := newest(all, architecture, func(i *compute.Image) bool { return i.Family == family }); newest != nil {
 			return newest, nil
 		}
-		return nil, p.unlike("image family", family, "project "+project, familiesOf(all), nil)
+		return nil, p.unknownName("image family", family, "project "+project, familiesOf(all), nil)
 	}
-	return p.imageOr(ctx, api, "image family", project, family, found, err)
+	return p.imageOrSuggest(ctx, api, "image family", project, family, found, err)
 }
 
 // familiesOf returns the non-empty family names of images.
@@ -117,17 +117,17 @@ func newest(all []*compute.Image, architecture string, matches func(*compute.Ima
 	return newest
 }
 
-// imageOr returns the result of an image lookup, turning "not found" into an error with suggestions.
-func (p *Provider) imageOr(ctx context.Context, api *compute.Service, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
+// imageOrSuggest returns the result of an image lookup, turning "not found" into an error with suggestions.
+func (p *Provider) imageOrSuggest(ctx context.Context, api *compute.Service, what, project, name string, found *compute.Image, err error) (*compute.Image, error) {
 	if !absent(err, name) {
-		return found, p.failed("look for "+what+" "+name, err)
+		return found, p.classify("look for "+what+" "+name, err)
 	}
 	all, err := p.images(ctx, api, project, "")
 	names := familiesOf(all)
 	if what == "image" {
 		names = namesOf(all, func(i *compute.Image) string { return i.Name })
 	}
-	return nil, p.unlike(what, name, "project "+project, names, err)
+	return nil, p.unknownName(what, name, "project "+project, names, err)
 }
 
 func (p *Provider) images(ctx context.Context, api *compute.Service, project, filter string) ([]*compute.Image, error) {
@@ -143,15 +143,15 @@ func (p *Provider) imageNamed(ctx context.Context, api *compute.Service, project
 	// The filter only reduces the number of pages; names are matched again here.
 	all, err := p.images(ctx, api, project, "name eq '"+expression+"'")
 	if err != nil {
-		return nil, p.failed("list the images of project "+project, err)
+		return nil, p.classify("list the images of project "+project, err)
 	}
 	if newest := newest(all, architecture, func(i *compute.Image) bool { return matches.MatchString(i.Name) }); newest != nil {
 		return newest, nil
 	}
 	if all, err = p.images(ctx, api, project, ""); err != nil {
-		return nil, p.failed("list the images of project "+project, err)
+		return nil, p.classify("list the images of project "+project, err)
 	}
-	return nil, p.unlike("image", strings.ReplaceAll(pattern, "*", ""), "project "+project, namesOf(all, func(i *compute.Image) string { return i.Name }), nil)
+	return nil, p.unknownName("image", strings.ReplaceAll(pattern, "*", ""), "project "+project, namesOf(all, func(i *compute.Image) string { return i.Name }), nil)
 }
 
 func architectureOf(w *provisionrv1.Wish) string {

@@ -29,9 +29,9 @@ func keptNumber(d *compute.Disk) uint32 {
 	return uint32(n)
 }
 
-// kept returns the kept disks of a slot, or of all slots for "". Legacy disks may share a number; the most recently attached one is
+// listKept returns the kept disks of a slot, or of all slots for "". Legacy disks may share a number; the most recently attached one is
 // sorted first and owns it.
-func (p *Provider) kept(ctx context.Context, api *compute.Service, slot string) ([]*compute.Disk, error) {
+func (p *Provider) listKept(ctx context.Context, api *compute.Service, slot string) ([]*compute.Disk, error) {
 	filter := "(labels." + clusterLabel + "=" + p.cluster + ") (labels." + keptLabel + ":*)"
 	if slot != "" {
 		filter += " (labels." + slotLabel + "=" + labelValue(slot) + ")"
@@ -53,13 +53,13 @@ func (p *Provider) kept(ctx context.Context, api *compute.Service, slot string) 
 // lastUse is when a disk was last attached, or made (RFC 3339, all in one time zone).
 func lastUse(d *compute.Disk) string { return cmp.Or(d.LastAttachTimestamp, d.CreationTimestamp) }
 
-// sources returns the URLs of the slot's existing disks by number, and grows those that are too small. It omits disks created by
+// prepareKeptDisks returns the URLs of the slot's existing disks by number, and grows those that are too small. It omits disks created by
 // this same attempt, so that a retry sends an identical request.
-func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) (map[int]string, error) {
+func (p *Provider) prepareKeptDisks(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) (map[int]string, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
 	}
-	all, err := p.kept(ctx, api, r.GetSlot())
+	all, err := p.listKept(ctx, api, r.GetSlot())
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisi
 		zone, verb := base(listed.Zone), "look at disk "+listed.Name
 		d, err := api.Disks.Get(p.project, zone, listed.Name).Context(ctx).Do() // lists lag
 		if err != nil {
-			return nil, inconclusive(p.failed(verb, err))
+			return nil, inconclusive(p.classify(verb, err))
 		}
 		found[n] = "zones/" + zone + "/disks/" + d.Name
 		if by := holder(d); by != "" && by != instanceName(r.GetMachineId()) {
@@ -84,9 +84,9 @@ func (p *Provider) sources(ctx context.Context, api *compute.Service, r *provisi
 			verb = "grow disk " + d.Name
 			o, err := api.Disks.Resize(p.project, zone, d.Name, &compute.DisksResizeRequest{SizeGb: want}).Context(ctx).Do()
 			if err != nil {
-				return nil, inconclusive(p.failed(verb, err))
+				return nil, inconclusive(p.classify(verb, err))
 			}
-			if err := p.finish(ctx, api, verb, zone, o); err != nil {
+			if err := p.awaitSuccess(ctx, api, verb, zone, o); err != nil {
 				return nil, inconclusive(err)
 			}
 		}
@@ -126,7 +126,7 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 	if err != nil {
 		return nil, err
 	}
-	found, err := p.kept(ctx, api, slot)
+	found, err := p.listKept(ctx, api, slot)
 	if err != nil {
 		return nil, err
 	}
@@ -162,9 +162,9 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	case absent(err, name):
 		return nil
 	case err != nil:
-		return inconclusive(p.failed(verb, err))
+		return inconclusive(p.classify(verb, err))
 	case d.Labels[clusterLabel] != p.cluster || d.Labels[keptLabel] == "":
-		return provider.Errorf(provider.Invalid, "gce: disk %s is not one that this cluster keeps", id)
+		return provider.Errorf(provider.Invalid, "gce: disk %s is not a kept disk of this cluster", id)
 	case holder(d) != "":
 		return provider.Errorf(provider.Held, "gce: disk %s is attached to instance %s", id, holder(d))
 	}
@@ -179,7 +179,7 @@ func (p *Provider) deleteDisk(ctx context.Context, api *compute.Service, zone, n
 		return nil
 	}
 	if err != nil {
-		return inconclusive(p.failed(verb, err))
+		return inconclusive(p.classify(verb, err))
 	}
-	return inconclusive(p.finish(ctx, api, verb, zone, o))
+	return inconclusive(p.awaitSuccess(ctx, api, verb, zone, o))
 }

@@ -49,9 +49,9 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 			}
 		}
 	}
-	sources, err := p.sources(ctx, api, r)
+	sources, err := p.prepareKeptDisks(ctx, api, r)
 	if err == nil {
-		err = p.free(ctx, api, r)
+		err = p.checkAddressFree(ctx, api, r)
 	}
 	if err != nil {
 		return provider.Instance{}, err
@@ -60,12 +60,12 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	id := requestID(p.cluster, r.GetMachineId(), strconv.FormatUint(uint64(r.GetAttempt()), 10))
 	o, err := api.Instances.Insert(p.project, zone, instanceFor(request, sources)).RequestId(id).Context(ctx).Do()
 	if err == nil {
-		if o, err = p.done(ctx, api, verb, zone, o); err != nil {
+		if o, err = p.awaitOperation(ctx, api, verb, zone, o); err != nil {
 			return provider.Instance{}, err
 		}
-		err = opFailed(verb, o)
+		err = operationError(verb, o)
 	} else if !conflict(err) {
-		return provider.Instance{}, provider.InvalidIfMissing(p.failed(verb, err))
+		return provider.Instance{}, provider.InvalidIfMissing(p.classify(verb, err))
 	}
 	found, findErr := p.find(ctx, api, zone, name)
 	switch {
@@ -94,13 +94,13 @@ func (p *Provider) checkLaunch(request provider.LaunchRequest) error {
 	r, c := request.Request, request.Request.GetChoice()
 	switch {
 	case labelValue(r.GetMachineId()) != r.GetMachineId():
-		return provider.Errorf(provider.Invalid, "gce: machine id %q cannot be a label's value", r.GetMachineId())
+		return provider.Errorf(provider.Invalid, "gce: machine id %q is not a valid label value", r.GetMachineId())
 	case r.GetClusterId() != p.cluster:
-		return provider.Errorf(provider.Invalid, "gce: machine %s is of cluster %q", r.GetMachineId(), r.GetClusterId())
+		return provider.Errorf(provider.Invalid, "gce: machine %s belongs to cluster %q", r.GetMachineId(), r.GetClusterId())
 	case c.GetZone() == "" || c.GetType() == "" || c.GetImage() == "":
 		return provider.Errorf(provider.Invalid, "gce: machine %s has no choice of zone, type and image", r.GetMachineId())
 	case !p.inRegion(c.GetZone()):
-		return provider.Errorf(provider.Invalid, "gce: zone %s is not of region %s", c.GetZone(), p.region)
+		return provider.Errorf(provider.Invalid, "gce: zone %s is not in region %s", c.GetZone(), p.region)
 	case !utf8.Valid(request.UserData):
 		return provider.Errorf(provider.Invalid, "gce: user-data is not UTF-8 text, as a metadata value must be")
 	}
@@ -217,7 +217,7 @@ func (p *Provider) find(ctx context.Context, api *compute.Service, zone, name st
 	case absent(err, name):
 		return nil, nil
 	case err != nil:
-		return nil, inconclusive(p.failed("look for instance "+name, err))
+		return nil, inconclusive(p.classify("look for instance "+name, err))
 	}
 	i.Zone = cmp.Or(i.Zone, zone)
 	return i, nil

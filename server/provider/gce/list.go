@@ -51,7 +51,7 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 			return
 		}
 		// List disks before instances, so that the disk of an instance being created is not mistaken for a leftover.
-		disks, err := p.sweep(ctx, api)
+		disks, err := p.leftoverDisks(ctx, api)
 		if err != nil {
 			yield(provider.Instance{}, err)
 			return
@@ -78,8 +78,8 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 	}
 }
 
-// sweep returns the cluster's disks without an instance. The result is cached for Config.Sweep.
-func (p *Provider) sweep(ctx context.Context, api *compute.Service) ([]*compute.Disk, error) {
+// leftoverDisks returns the cluster's disks without an instance. The result is cached for Config.Sweep.
+func (p *Provider) leftoverDisks(ctx context.Context, api *compute.Service) ([]*compute.Disk, error) {
 	l := &p.leftovers
 	l.Lock()
 	if !l.swept.IsZero() && time.Since(l.swept) < p.config.Sweep {
@@ -109,8 +109,8 @@ func (p *Provider) sweep(ctx context.Context, api *compute.Service) ([]*compute.
 	return l.disks, nil
 }
 
-// forget removes a machine's disks from the cached leftovers.
-func (p *Provider) forget(machineID string) {
+// forgetLeftovers removes a machine's disks from the cached leftovers.
+func (p *Provider) forgetLeftovers(machineID string) {
 	l := &p.leftovers
 	l.Lock()
 	defer l.Unlock()

@@ -73,16 +73,16 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 		names, listErr := collect(ctx, api.Networks.List(project).Pages, func(page *compute.NetworkList) []string {
 			return namesOf(page.Items, func(n *compute.Network) string { return n.Name })
 		})
-		return nil, p.unlike("network", name, "project "+project, names, listErr)
+		return nil, p.unknownName("network", name, "project "+project, names, listErr)
 	}
 	if err != nil {
-		return nil, p.failed("look for network "+name, err)
+		return nil, p.classify("look for network "+name, err)
 	}
 	all, err := collect(ctx, api.Subnetworks.List(project, p.region).MaxResults(listPage).Pages, func(page *compute.SubnetworkList) []*compute.Subnetwork {
 		return page.Items
 	})
 	if err != nil {
-		return nil, p.failed("list the subnetworks of "+p.region, err)
+		return nil, p.classify("list the subnetworks of "+p.region, err)
 	}
 	all = slices.DeleteFunc(all, func(s *compute.Subnetwork) bool {
 		return path(s.Network) != path(found.SelfLink) || s.Purpose != "" && s.Purpose != "PRIVATE"
@@ -93,13 +93,13 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 		for _, wanted := range spec.GetSubnets() {
 			i := slices.IndexFunc(all, func(s *compute.Subnetwork) bool { return s.Name == base(wanted) })
 			if i < 0 {
-				return nil, p.unlike("subnetwork", wanted, "network "+name+" in "+p.region, namesOf(all, func(s *compute.Subnetwork) string { return s.Name }), nil)
+				return nil, p.unknownName("subnetwork", wanted, "network "+name+" in "+p.region, namesOf(all, func(s *compute.Subnetwork) string { return s.Name }), nil)
 			}
 			n.subnets = append(n.subnets, all[i])
 		}
 	}
-	if len(spec.GetSubnets()) == 0 && slices.ContainsFunc(all, func(s *compute.Subnetwork) bool { return !onlySix(s) }) {
-		n.subnets = slices.DeleteFunc(slices.Clone(all), onlySix) // IPv6-only subnetworks must be selected explicitly
+	if len(spec.GetSubnets()) == 0 && slices.ContainsFunc(all, func(s *compute.Subnetwork) bool { return !ipv6Only(s) }) {
+		n.subnets = slices.DeleteFunc(slices.Clone(all), ipv6Only) // IPv6-only subnetworks must be selected explicitly
 	}
 	if len(n.subnets) == 0 && found.IPv4Range == "" {
 		return nil, provider.Errorf(provider.Invalid, "gce: network %s has no subnetwork in %s", name, p.region)
@@ -107,15 +107,15 @@ func (p *Provider) network(ctx context.Context, api *compute.Service, spec *prov
 	return n, nil
 }
 
-// onlySix reports whether machines in a subnetwork have IPv6 addresses alone.
-func onlySix(s *compute.Subnetwork) bool { return s.StackType == "IPV6_ONLY" }
+// ipv6Only reports whether machines in a subnetwork have IPv6 addresses alone.
+func ipv6Only(s *compute.Subnetwork) bool { return s.StackType == "IPV6_ONLY" }
 
 // covering returns the smallest prefix that contains all subnetworks, or the range of a legacy network. IPv4 is preferred.
 func (n *network) covering() (netip.Prefix, error) {
 	var all netip.Prefix
 	ranges := []string{n.IPv4Range}
 	if len(n.subnets) > 0 {
-		ranges = namesOf(slices.DeleteFunc(slices.Clone(n.subnets), onlySix), func(s *compute.Subnetwork) string { return s.IpCidrRange })
+		ranges = namesOf(slices.DeleteFunc(slices.Clone(n.subnets), ipv6Only), func(s *compute.Subnetwork) string { return s.IpCidrRange })
 		if len(ranges) == 0 {
 			ranges = namesOf(n.subnets, func(s *compute.Subnetwork) string {
 				return cmp.Or(s.InternalIpv6Prefix, s.ExternalIpv6Prefix, s.Ipv6CidrRange)
@@ -137,10 +137,10 @@ func (n *network) covering() (netip.Prefix, error) {
 	return all, nil
 }
 
-// unlike returns the Invalid error for a name that does not exist, with suggestions. err is the error of listing the candidates.
-func (p *Provider) unlike(what, name, where string, names []string, err error) error {
+// unknownName returns the Invalid error for a name that does not exist, with suggestions. err is the error of listing the candidates.
+func (p *Provider) unknownName(what, name, where string, names []string, err error) error {
 	if err != nil {
-		return p.failed("list what is like "+what+" "+name, err)
+		return p.classify("list alternatives to "+what+" "+name, err)
 	}
 	return provider.Errorf(provider.Invalid, "gce: there is no %s %s in %s%s", what, name, where, provider.Suggest(base(name), names))
 }

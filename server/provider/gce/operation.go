@@ -17,12 +17,12 @@ const (
 	longPause  = 5 * time.Second
 )
 
-// done waits for a zonal operation, or a global one if zone is "", and returns its final state. Errors other than RateLimited and
+// awaitOperation waits for a zonal operation, or a global one if zone is "", and returns its final state. Errors other than RateLimited and
 // Unauthorized are Unknown.
-func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) (*compute.Operation, error) {
-	home := p.project
+func (p *Provider) awaitOperation(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) (*compute.Operation, error) {
+	project := p.project
 	if zone == "" {
-		home = cmp.Or(projectOf(o.SelfLink), p.project)
+		project = cmp.Or(projectOf(o.SelfLink), p.project)
 	}
 	for pause := firstPause; o.Status != "DONE"; pause = min(2*pause, longPause) {
 		asked, name := time.Now(), o.Name
@@ -30,18 +30,18 @@ func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone st
 		if zone != "" {
 			o, err = api.ZoneOperations.Wait(p.project, zone, name).Context(ctx).Do()
 		} else {
-			o, err = api.GlobalOperations.Wait(home, name).Context(ctx).Do()
+			o, err = api.GlobalOperations.Wait(project, name).Context(ctx).Do()
 		}
-		if p.lacks(ctx, err, "operations are polled") {
+		if p.unimplemented(ctx, err, "operations are polled") {
 			if zone != "" {
 				o, err = api.ZoneOperations.Get(p.project, zone, name).Context(ctx).Do()
 			} else {
-				o, err = api.GlobalOperations.Get(home, name).Context(ctx).Do()
+				o, err = api.GlobalOperations.Get(project, name).Context(ctx).Do()
 			}
 		}
 		if err != nil {
 			// An operation that cannot be read, or has expired, may still have taken effect.
-			return nil, provider.Uncertain(p.failed(verb, err))
+			return nil, provider.Uncertain(p.classify(verb, err))
 		}
 		if o.Status == "DONE" {
 			break
@@ -53,11 +53,11 @@ func (p *Provider) done(ctx context.Context, api *compute.Service, verb, zone st
 	return o, nil
 }
 
-// finish waits for an operation that must succeed.
-func (p *Provider) finish(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) error {
-	o, err := p.done(ctx, api, verb, zone, o)
+// awaitSuccess waits for an operation that must succeed.
+func (p *Provider) awaitSuccess(ctx context.Context, api *compute.Service, verb, zone string, o *compute.Operation) error {
+	o, err := p.awaitOperation(ctx, api, verb, zone, o)
 	if err != nil {
 		return err
 	}
-	return opFailed(verb, o)
+	return operationError(verb, o)
 }

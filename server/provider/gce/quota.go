@@ -13,9 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// affordable returns the choices for which the region's quota allows the pool's missing machines
+// withinQuota returns the choices for which the region's quota allows the pool's missing machines
 // (https://cloud.google.com/compute/resource-usage). If there are none the error names the limit.
-func (p *Provider) affordable(ctx context.Context, api *compute.Service, region *compute.Region, w *provisionrv1.Wish, image *compute.Image, all []candidate) ([]*provisionrv1.Choice, error) {
+func (p *Provider) withinQuota(ctx context.Context, api *compute.Service, region *compute.Region, w *provisionrv1.Wish, image *compute.Image, all []candidate) ([]*provisionrv1.Choice, error) {
 	count := int64(max(1, w.GetCount()))
 	choices, short := fitting(region, w, image, all, count)
 	if len(choices) == 0 && count > 1 {

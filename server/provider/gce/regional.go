@@ -38,10 +38,10 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 			for token := ""; ; {
 				of, err := next(token)
 				if err == nil {
-					err = p.complete(what, of.unreachables, of.warning)
+					err = p.checkComplete(what, of.unreachables, of.warning)
 				}
 				if err != nil {
-					yield(inScope[T]{}, inconclusive(p.failed("list "+what, err)))
+					yield(inScope[T]{}, inconclusive(p.classify("list "+what, err)))
 					return false
 				}
 				slices.SortFunc(of.scopes, func(a, b inScope[T]) int { return cmp.Compare(a.zone, b.zone) })
@@ -49,7 +49,7 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 					if !p.inRegion(s.zone) {
 						continue
 					}
-					if err := p.complete(what, nil, s.warning); err != nil {
+					if err := p.checkComplete(what, nil, s.warning); err != nil {
 						yield(inScope[T]{}, err)
 						return false
 					}
@@ -63,7 +63,7 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 			}
 		}
 		first, err := inAll("")
-		if !p.lacks(ctx, err, what+" are listed zone by zone") {
+		if !p.unimplemented(ctx, err, what+" are listed zone by zone") {
 			pages(func(token string) (page[T], error) {
 				if token == "" {
 					return first, err
@@ -88,8 +88,8 @@ func regional[T any](ctx context.Context, p *Provider, api *compute.Service, wha
 	}
 }
 
-// complete returns an error if a page may be missing items of this region. Unreachable zones of other regions are ignored.
-func (p *Provider) complete(what string, unreachables []string, warning string) error {
+// checkComplete returns an error if a page may be missing items of this region. Unreachable zones of other regions are ignored.
+func (p *Provider) checkComplete(what string, unreachables []string, warning string) error {
 	for _, u := range unreachables {
 		if zone := base(u); p.inRegion(zone) || !strings.Contains(u, "zones/") {
 			return provider.Errorf(provider.Unknown, "gce: the list of %s is not complete: %s is unreachable", what, u)

@@ -32,7 +32,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err != nil {
 		return nil, err
 	}
-	region, zones, err := p.place(ctx, api, w)
+	region, zones, err := p.regionAndZones(ctx, api, w)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err := p.checkDisks(ctx, api, w, image, zones[0]); err != nil {
 		return nil, err
 	}
-	if err := p.checkOwn(ctx, api, w.GetPlacement()); err != nil {
+	if err := p.checkPlacement(ctx, api, w.GetPlacement()); err != nil {
 		return nil, err
 	}
 	policy, err := p.policy(ctx, api, w.GetPlacement().GetGroup())
@@ -73,7 +73,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if len(all) == 0 {
 		return nil, provider.Errorf(provider.Invalid, "gce: no subnetwork of network %s in %s has what placement asks for: IPv6, or IPv4 for a public address", network.Name, p.region)
 	}
-	if offer.Choices, err = p.affordable(ctx, api, region, w, image, all); err != nil {
+	if offer.Choices, err = p.withinQuota(ctx, api, region, w, image, all); err != nil {
 		return nil, err
 	}
 	if left := len(all) - len(offer.Choices); left > 0 && len(offer.Choices) < maxChoices {
@@ -95,14 +95,14 @@ func subnetsOf(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
 		return []*compute.Subnetwork{{}}
 	}
 	return slices.DeleteFunc(slices.Clone(n.subnets), func(s *compute.Subnetwork) bool {
-		if onlySix(s) {
+		if ipv6Only(s) {
 			return w.GetPlacement().GetPublicAddress()
 		}
 		return w.GetPlacement().GetIpv6() && s.StackType != "IPV4_IPV6"
 	})
 }
 
-func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network, subnet *compute.Subnetwork, t typed, policy string, spot bool) *provisionrv1.Choice {
+func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network, subnet *compute.Subnetwork, t zonalType, policy string, spot bool) *provisionrv1.Choice {
 	c := &provisionrv1.Choice{
 		Image: path(image.SelfLink), ImageName: image.Name, Type: t.Name, TypeName: t.Name, Zone: t.zone, Network: path(n.SelfLink), Subnet: path(subnet.SelfLink),
 		Groups: append([]string{tag(p.cluster, w.GetPool())}, w.GetPlacement().GetFirewallGroups()...), Spot: spot, Architecture: architectureOf(w),
@@ -115,13 +115,13 @@ func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network
 	if policy != "" {
 		extra[policyExtra] = policy
 	}
-	if onlySix(subnet) {
+	if ipv6Only(subnet) {
 		extra[stackExtra] = subnet.StackType
 	}
-	if settled(t.MachineType) {
+	if cannotMigrate(t.MachineType) {
 		extra[maintenanceExtra] = "TERMINATE"
 	}
-	if usual := usualDisk(t.Name); usual != "" {
+	if usual := defaultDiskType(t.Name); usual != "" {
 		extra[diskExtra] = usual
 	}
 	if len(extra) > 0 {
@@ -130,8 +130,8 @@ func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network
 	return c
 }
 
-// place returns the region with its current quotas, and the zones to use in order.
-func (p *Provider) place(ctx context.Context, api *compute.Service, w *provisionrv1.Wish) (*compute.Region, []string, error) {
+// regionAndZones returns the region with its current quotas, and the zones to use in order.
+func (p *Provider) regionAndZones(ctx context.Context, api *compute.Service, w *provisionrv1.Wish) (*compute.Region, []string, error) {
 	region, err := p.regionOf(ctx, api)
 	if err != nil {
 		return nil, nil, err
@@ -146,7 +146,7 @@ func (p *Provider) place(ctx context.Context, api *compute.Service, w *provision
 	}
 	for _, zone := range zones {
 		if !slices.Contains(known, zone) {
-			return nil, nil, p.unlike("zone", zone, "region "+p.region, known, nil)
+			return nil, nil, p.unknownName("zone", zone, "region "+p.region, known, nil)
 		}
 	}
 	if len(zones) == 0 {
@@ -161,12 +161,12 @@ func (p *Provider) regionOf(ctx context.Context, api *compute.Service) (*compute
 		names, listErr := collect(ctx, api.Regions.List(p.project).Pages, func(page *compute.RegionList) []string {
 			return namesOf(page.Items, func(r *compute.Region) string { return r.Name })
 		})
-		return nil, p.unlike("region", p.region, "project "+p.project, names, listErr)
+		return nil, p.unknownName("region", p.region, "project "+p.project, names, listErr)
 	}
-	if p.lacks(ctx, err, "the region is not checked, nor its quotas") {
+	if p.unimplemented(ctx, err, "the region is not checked, nor its quotas") {
 		return &compute.Region{Name: p.region}, nil
 	}
-	return region, p.failed("look for region "+p.region, err)
+	return region, p.classify("look for region "+p.region, err)
 }
 
 // zones of the region.
@@ -190,7 +190,7 @@ func (p *Provider) zonesOf(ctx context.Context, api *compute.Service, region *co
 	})
 	names := slices.DeleteFunc(namesOf(zones, func(z *compute.Zone) string { return z.Name }), func(name string) bool { return !p.inRegion(name) })
 	slices.Sort(names)
-	return names, p.failed("list zones", err)
+	return names, p.classify("list zones", err)
 }
 
 // checkDisks checks the disks' types and keys, and that the image fits on the root disk.
@@ -209,16 +209,16 @@ func (p *Provider) checkDisks(ctx context.Context, api *compute.Service, w *prov
 			names, err := collect(ctx, api.DiskTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.DiskTypeList) []string {
 				return namesOf(page.Items, func(t *compute.DiskType) string { return t.Name })
 			})
-			if p.lacks(ctx, err, "disk types are not checked") {
+			if p.unimplemented(ctx, err, "disk types are not checked") {
 				return nil, nil
 			}
-			return names, p.failed("list the disk types of "+zone, err)
+			return names, p.classify("list the disk types of "+zone, err)
 		})
 		if err != nil {
 			return err
 		}
 		if len(known) > 0 && !slices.Contains(known, d.GetType()) {
-			return p.unlike("disk type", d.GetType(), zone, known, nil)
+			return p.unknownName("disk type", d.GetType(), zone, known, nil)
 		}
 	}
 	return nil
@@ -235,10 +235,10 @@ func (p *Provider) policy(ctx context.Context, api *compute.Service, group strin
 		names, listErr := collect(ctx, api.ResourcePolicies.List(p.project, p.region).Pages, func(page *compute.ResourcePolicyList) []string {
 			return namesOf(page.Items, func(r *compute.ResourcePolicy) string { return r.Name })
 		})
-		return "", p.unlike("resource policy", name, "region "+p.region, names, listErr)
+		return "", p.unknownName("resource policy", name, "region "+p.region, names, listErr)
 	}
 	if err != nil {
-		return "", p.failed("look for resource policy "+name, err)
+		return "", p.classify("look for resource policy "+name, err)
 	}
 	return path(found.SelfLink), nil
 }

@@ -24,8 +24,8 @@ const (
 	denySource = "deny:"
 )
 
-// wanted returns the rules of a group: one allow rule per source, and the deny rules.
-func (p *Provider) wanted(f provider.Firewall) []*compute.Firewall {
+// wantedRules returns the rules of a group: one allow rule per source, and the deny rules.
+func (p *Provider) wantedRules(f provider.Firewall) []*compute.Firewall {
 	network := p.networkLink(f.Network)
 	bySource := map[string]*compute.Firewall{}
 	var all []*compute.Firewall
@@ -106,8 +106,8 @@ func (p *Provider) owner(network string) string {
 // description is the parsed description of a rule.
 type description struct{ pool, from string }
 
-// described reads the description of a rule of this cluster, project and region.
-func (p *Provider) described(x *compute.Firewall) (description, bool) {
+// parseDescription reads the description of a rule of this cluster, project and region.
+func (p *Provider) parseDescription(x *compute.Firewall) (description, bool) {
 	words := strings.Fields(x.Description)
 	if len(words) != 5 || words[0] != "provisionr" || words[1] != "cluster="+p.cluster || words[2] != "region="+p.owner(x.Network) {
 		return description{}, false
@@ -121,7 +121,7 @@ func (p *Provider) described(x *compute.Firewall) (description, bool) {
 func (p *Provider) poolsByTag(all []*compute.Firewall) map[string]string {
 	pools := map[string]string{}
 	for _, x := range all {
-		if d, ok := p.described(x); ok {
+		if d, ok := p.parseDescription(x); ok {
 			pools[tag(p.cluster, d.pool)] = d.pool
 			if source, ok := strings.CutPrefix(d.from, poolSource); ok {
 				pools[tag(p.cluster, source)] = source
@@ -194,9 +194,9 @@ func protocolOf(r provider.FirewallRule) string {
 // same reports whether an API rule equals the wanted one, ignoring order.
 func same(x, wanted *compute.Firewall) bool {
 	return !x.Disabled && x.Priority == wanted.Priority && x.Description == wanted.Description && path(x.Network) == path(wanted.Network) &&
-		alike(x.SourceRanges, wanted.SourceRanges) && alike(x.SourceTags, wanted.SourceTags) && alike(x.TargetTags, wanted.TargetTags) &&
+		sameElements(x.SourceRanges, wanted.SourceRanges) && sameElements(x.SourceTags, wanted.SourceTags) && sameElements(x.TargetTags, wanted.TargetTags) &&
 		len(x.SourceServiceAccounts) == 0 && len(x.TargetServiceAccounts) == 0 && len(x.DestinationRanges) == 0 &&
-		alike(allowed(x), allowed(wanted)) && len(x.Denied) == len(wanted.Denied)
+		sameElements(allowed(x), allowed(wanted)) && len(x.Denied) == len(wanted.Denied)
 }
 
 func allowed(x *compute.Firewall) []string {
@@ -205,7 +205,7 @@ func allowed(x *compute.Firewall) []string {
 	})
 }
 
-func alike(a, b []string) bool {
+func sameElements(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 

@@ -81,7 +81,7 @@ func TestUnusualMachines(t *testing.T) {
 	_, err := p.Resolve(t.Context(), wish(func(w *provisionrv1.Wish) {
 		w.Hardware = &provisionrv1.Hardware{Types: []string{"n4-standard-80"}, RootDisk: &provisionrv1.Disk{Type: "pd-ssd"}}
 	}))
-	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "takes no disks of type pd-ssd: use hyperdisk-balanced") {
+	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "does not support disks of type pd-ssd: use hyperdisk-balanced") {
 		t.Errorf("%v", err)
 	}
 	spec, err := p.EnsureNetwork(t.Context(), &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: gcetest.SixNetwork}})

@@ -37,7 +37,7 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 			return err
 		}
 	}
-	p.forget(machineID)
+	p.forgetLeftovers(machineID)
 	return nil
 }
 
@@ -117,7 +117,7 @@ func (p *Provider) deleteAll(ctx context.Context, api *compute.Service, all map[
 		})
 	}
 	wait.Wait()
-	return worst(failed)
+	return joinErrors(failed)
 }
 
 // delete deletes one instance. The request id derives from the instance's unique id, so a retry waits for the operation in
@@ -134,12 +134,12 @@ func (p *Provider) delete(ctx context.Context, api *compute.Service, i *compute.
 			return nil
 		}
 		if err != nil {
-			return inconclusive(p.failed(verb, err))
+			return inconclusive(p.classify(verb, err))
 		}
-		if o, err = p.done(ctx, api, verb, zone, o); err != nil {
+		if o, err = p.awaitOperation(ctx, api, verb, zone, o); err != nil {
 			return err
 		}
-		if err = opFailed(verb, o); err == nil || o.HttpErrorStatusCode == 404 {
+		if err = operationError(verb, o); err == nil || o.HttpErrorStatusCode == 404 {
 			return nil
 		}
 		if id == "" {
@@ -175,7 +175,7 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 	for range 4 {
 		out, err := api.Instances.GetSerialPortOutput(p.project, base(i.Zone), i.Name).Port(1).Start(start).Context(ctx).Do()
 		if err != nil {
-			return "", p.failed("read the console of "+i.Name, err)
+			return "", p.classify("read the console of "+i.Name, err)
 		}
 		text.WriteString(out.Contents)
 		if out.Contents == "" || out.Next <= out.Start || len(out.Contents) < provider.ConsoleLimit/2 {

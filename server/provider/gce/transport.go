@@ -81,10 +81,10 @@ func (l *limited) RoundTrip(r *http.Request) (*http.Response, error) {
 // sentKey is the context key of the flag that sentMarker sets.
 type sentKey struct{}
 
-// noted is the transport below the credentials. A request that fails before reaching it could not get a token.
-type noted struct{ base http.RoundTripper }
+// sentMarker is the transport below the credentials. A request that fails before reaching it could not get a token.
+type sentMarker struct{ base http.RoundTripper }
 
-func (n *noted) RoundTrip(r *http.Request) (*http.Response, error) {
+func (n *sentMarker) RoundTrip(r *http.Request) (*http.Response, error) {
 	if sent, ok := r.Context().Value(sentKey{}).(*atomic.Bool); ok {
 		sent.Store(true)
 	}
@@ -94,11 +94,11 @@ func (n *noted) RoundTrip(r *http.Request) (*http.Response, error) {
 // tokenError is a failure to get an access token.
 type tokenError struct{ cause error }
 
-func (e *tokenError) Error() string { return "no access token could be had" }
+func (e *tokenError) Error() string { return "cannot get an access token" }
 func (e *tokenError) Unwrap() error { return e.cause }
 
-// passing reports whether a token error is temporary: the issuer was unreachable or failed.
-func (e *tokenError) passing() bool {
+// temporary reports whether a token error is temporary: the issuer was unreachable or failed.
+func (e *tokenError) temporary() bool {
 	var retrieve *oauth2.RetrieveError
 	var issue *auth.Error
 	var network net.Error
@@ -160,7 +160,7 @@ func (p *Provider) newService() (*compute.Service, error) {
 	}
 	// The token source keeps this context for refreshes, so it must outlive the call.
 	ctx := context.Background()
-	var transport http.RoundTripper = &noted{base}
+	var transport http.RoundTripper = &sentMarker{base}
 	if !p.config.Spec.GetUnauthenticated() {
 		if transport, err = htransport.NewTransport(ctx, transport, option.WithScopes(compute.ComputeScope)); err != nil {
 			return nil, credentialsError()

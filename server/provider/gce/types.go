@@ -35,7 +35,7 @@ func (p *Provider) types(ctx context.Context, api *compute.Service, zone string)
 			return page.Items
 		})
 		if err != nil {
-			return nil, p.failed("list the machine types of "+zone, err)
+			return nil, p.classify("list the machine types of "+zone, err)
 		}
 		types := map[string]*compute.MachineType{}
 		for _, t := range all {
@@ -47,9 +47,9 @@ func (p *Provider) types(ctx context.Context, api *compute.Service, zone string)
 	})
 }
 
-// settled reports whether a type lacks live migration, so that host maintenance restarts its machines
+// cannotMigrate reports whether a type lacks live migration, so that host maintenance restarts its machines
 // (https://cloud.google.com/compute/docs/instances/live-migration-process, limitations).
-func settled(t *compute.MachineType) bool {
+func cannotMigrate(t *compute.MachineType) bool {
 	disks := int64(0)
 	if t.BundledLocalSsds != nil {
 		disks = t.BundledLocalSsds.PartitionCount
@@ -61,10 +61,10 @@ func settled(t *compute.MachineType) bool {
 // series reads the generation of a machine series, as 4 of n4-standard-2 and c4a-highcpu-8.
 var series = regexp.MustCompile(`^[a-z]+([0-9]+)`)
 
-// usualDisk returns the default disk type of a machine type, or "" for the API's default, pd-standard. The third generation does
+// defaultDiskType returns the default disk type of a machine type, or "" for the API's default, pd-standard. The third generation does
 // not support pd-standard, and later ones support only Hyperdisk (https://cloud.google.com/compute/docs/general-purpose-machines,
 // supported disk types of each series).
-func usualDisk(machineType string) string {
+func defaultDiskType(machineType string) string {
 	generation := 0
 	if m := series.FindStringSubmatch(machineType); m != nil {
 		generation, _ = strconv.Atoi(m[1])
@@ -78,10 +78,10 @@ func usualDisk(machineType string) string {
 	return ""
 }
 
-// unfitDisk returns a requested disk type that the machine type does not support, or "".
-func unfitDisk(machineType string, h *provisionrv1.Hardware) string {
+// unsupportedDiskType returns a requested disk type that the machine type does not support, or "".
+func unsupportedDiskType(machineType string, h *provisionrv1.Hardware) string {
 	for _, d := range append([]*provisionrv1.Disk{h.GetRootDisk()}, h.GetDisks()...) {
-		switch usual := usualDisk(machineType); {
+		switch usual := defaultDiskType(machineType); {
 		case usual == "hyperdisk-balanced" && strings.HasPrefix(d.GetType(), "pd-"), usual != "" && d.GetType() == "pd-standard":
 			return d.GetType()
 		}
@@ -89,15 +89,15 @@ func unfitDisk(machineType string, h *provisionrv1.Hardware) string {
 	return ""
 }
 
-// typed is a machine type in a zone.
-type typed struct {
+// zonalType is a machine type in a zone.
+type zonalType struct {
 	zone string
 	*compute.MachineType
 }
 
 // hardware returns the suitable machine types, ordered by type and then by zone. If the wish names no type, why explains the
 // selection.
-func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, zones []string) (fit []typed, why []string, err error) {
+func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, zones []string) (fit []zonalType, why []string, err error) {
 	byZone := map[string]map[string]*compute.MachineType{}
 	all := map[string]*compute.MachineType{}
 	for _, zone := range zones {
@@ -131,16 +131,16 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 			if a := goArch(t.Architecture); a != "" && a != architectureOf(w) {
 				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s is %s, not %s", name, a, architectureOf(w))
 			}
-			if unfit := unfitDisk(name, w.GetHardware()); unfit != "" {
-				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s takes no disks of type %s: use %s", name, unfit, usualDisk(name))
+			if unfit := unsupportedDiskType(name, w.GetHardware()); unfit != "" {
+				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s does not support disks of type %s: use %s", name, unfit, defaultDiskType(name))
 			}
 			if t.GuestCpus < int64(w.GetHardware().GetCpus()) || t.MemoryMb < int64(w.GetHardware().GetMemoryMib()) {
 				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s has %d processors and %d MiB, less than the pool requests", name, t.GuestCpus, t.MemoryMb)
 			}
-			fit = append(fit, typed{zone, t})
+			fit = append(fit, zonalType{zone, t})
 		}
 		if !somewhere {
-			return nil, nil, p.unlike("machine type", name, strings.Join(zones, ", "), slices.Collect(maps.Keys(all)), nil)
+			return nil, nil, p.unknownName("machine type", name, strings.Join(zones, ", "), slices.Collect(maps.Keys(all)), nil)
 		}
 	}
 	return fit, why, nil
@@ -156,7 +156,7 @@ func (p *Provider) typeIn(ctx context.Context, api *compute.Service, zone, name 
 		if absent(err, name) {
 			return nil, nil
 		}
-		return t, p.failed("look for machine type "+name, err)
+		return t, p.classify("look for machine type "+name, err)
 	})
 }
 
@@ -187,7 +187,7 @@ func cheapest(all map[string]*compute.MachineType, w *provisionrv1.Wish) []strin
 				continue
 			}
 			enough := t.GuestCpus >= int64(h.GetCpus()) && t.MemoryMb >= max(1024, int64(h.GetMemoryMib()))
-			if enough && unfitDisk(t.Name, h) == "" && len(t.Accelerators) == 0 && t.Deprecated == nil && accept(t) {
+			if enough && unsupportedDiskType(t.Name, h) == "" && len(t.Accelerators) == 0 && t.Deprecated == nil && accept(t) {
 				fit = append(fit, t)
 			}
 		}

@@ -12,7 +12,7 @@ import (
 // Resolve implements provider.Provider: containers have the host's architecture and no types, images or prices.
 func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if a := w.GetHardware().GetArchitecture(); a != "" && a != runtime.GOARCH {
-		return nil, provider.Errorf(provider.Invalid, "architecture %s: containers have this host's, which is %s", a, runtime.GOARCH)
+		return nil, provider.Errorf(provider.Invalid, "architecture %s: containers can only use the host's architecture, %s", a, runtime.GOARCH)
 	}
 	release, err := releaseOf(w.GetOs())
 	if err != nil {

@@ -139,14 +139,14 @@ func TestRemaining(t *testing.T) {
 		port ports.Port
 		want time.Duration
 	}{
-		{"claimed now", ports.Port{DeviceOwner: claimed + "3", UpdatedAt: now}, claimWindow},
-		{"claimed a while ago", ports.Port{DeviceOwner: claimed + "3", UpdatedAt: now.Add(-20 * time.Second)}, claimWindow - 20*time.Second},
-		{"claimed long ago", ports.Port{DeviceOwner: claimed + "3", UpdatedAt: now.Add(-time.Hour)}, 0},
-		{"claimed by a clock ahead", ports.Port{DeviceOwner: claimed + "3", UpdatedAt: now.Add(time.Hour)}, claimWindow},
+		{"claimed now", ports.Port{DeviceOwner: claimPrefix + "3", UpdatedAt: now}, claimWindow},
+		{"claimed a while ago", ports.Port{DeviceOwner: claimPrefix + "3", UpdatedAt: now.Add(-20 * time.Second)}, claimWindow - 20*time.Second},
+		{"claimed long ago", ports.Port{DeviceOwner: claimPrefix + "3", UpdatedAt: now.Add(-time.Hour)}, 0},
+		{"claimed by a clock ahead", ports.Port{DeviceOwner: claimPrefix + "3", UpdatedAt: now.Add(time.Hour)}, claimWindow},
 		{"released", ports.Port{UpdatedAt: now}, 0},
 		{"of a server that is gone", ports.Port{DeviceID: "s", DeviceOwner: "compute:nova", UpdatedAt: now}, 0},
 	} {
-		if got := remaining(&test.port, h); got != test.want {
+		if got := claimTimeLeft(&test.port, h); got != test.want {
 			t.Errorf("%s: %s, want %s", test.name, got, test.want)
 		}
 	}

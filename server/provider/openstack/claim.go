@@ -31,16 +31,16 @@ import (
 // proxy.
 const claimWindow = callTimeout
 
-// claimed is the prefix of a claimed port's device owner. Nova replaces the owner when it attaches the port, and clears it when it
+// claimPrefix is the prefix of a claimed port's device owner. Nova replaces the owner when it attaches the port, and clears it when it
 // deletes the server.
-const claimed = "provisionr:launch-"
+const claimPrefix = "provisionr:launch-"
 
 // portBody returns the request that creates the claim. It includes description and address, so the port is identifiable from the
 // start.
 func (p *Provider) portBody(r *provisionrv1.LaunchRequest) ports.CreateOpts {
 	choice := r.GetChoice()
 	opts := ports.CreateOpts{
-		NetworkID: choice.GetNetwork(), Name: portPrefix + r.GetMachineId(), Description: p.ours(), DeviceOwner: claimed + "0",
+		NetworkID: choice.GetNetwork(), Name: portPrefix + r.GetMachineId(), Description: p.clusterDescription(), DeviceOwner: claimPrefix + "0",
 	}
 	fixed := []ports.IP{{SubnetID: choice.GetSubnet(), IPAddress: r.GetAddress()}}
 	if r.GetAddress() == "" {
@@ -76,7 +76,7 @@ func (p *Provider) claim(ctx context.Context, s *session, r *provisionrv1.Launch
 	}
 	switch neutronType(err) {
 	case "IpAddressAlreadyAllocated", "IpAddressInUse", "MacAddressInUse":
-		return nil, p.taken(ctx, s, r)
+		return nil, p.addressInUse(ctx, s, r)
 	case refusedByPolicy:
 		return nil, provider.Errorf(provider.Unauthorized, "openstack: the cloud's policy lets only the owner of a network choose addresses in it: "+
 			"remove managed from the Network, or use a network of the project: %w", fail(err, "creating a port"))
@@ -110,7 +110,7 @@ func (p *Provider) claimShared(ctx context.Context, s *session, r *provisionrv1.
 	if len(all) == 0 || slices.MinFunc(all, older).ID == port.ID {
 		return port, nil
 	}
-	if err := absentOr(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID); err != nil {
+	if err := ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID); err != nil {
 		return nil, provider.Uncertain(err)
 	}
 	return nil, busy(0, "another launch of machine %s is under way", r.GetMachineId())
@@ -136,8 +136,8 @@ func busy(after time.Duration, format string, args ...any) error {
 	return &provider.Error{Kind: provider.Unknown, After: after, Message: "openstack: " + fmt.Sprintf(format, args...), Err: errBusy}
 }
 
-// taken returns an error that names the holder of the machine's address. A port of the same machine indicates a concurrent launch.
-func (p *Provider) taken(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
+// addressInUse returns an error that names the holder of the machine's address. A port of the same machine indicates a concurrent launch.
+func (p *Provider) addressInUse(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
 	opts := ports.ListOpts{NetworkID: r.GetChoice().GetNetwork()}
 	what := "hardware address " + hardwareAddress(p.cluster, r.GetMachineId())
 	if r.GetAddress() != "" {
@@ -154,13 +154,13 @@ func (p *Provider) taken(ctx context.Context, s *session, r *provisionrv1.Launch
 		return provider.Errorf(provider.Invalid, "openstack: %s is taken by a port that this project cannot see", what)
 	}
 	holder := holders[0]
-	if machine, ok := p.claims(&holder); ok {
+	if machine, ok := p.machineOfPort(&holder); ok {
 		if machine == r.GetMachineId() {
 			return busy(0, "another launch of machine %s is under way", machine)
 		}
-		return provider.Errorf(provider.Unknown, "openstack: %s is still that of machine %s", what, machine)
+		return provider.Errorf(provider.Unknown, "openstack: %s is still in use by machine %s", what, machine)
 	}
-	return provider.Errorf(provider.Invalid, "openstack: %s is taken by port %s (%s), which is not one of this cluster: "+
+	return provider.Errorf(provider.Invalid, "openstack: %s is taken by port %s (%s), which does not belong to this cluster: "+
 		"give the network a cidr outside the subnet's allocation pools", what, strings.TrimSpace(holder.ID+" "+holder.Name), cmp.Or(holder.DeviceOwner, "unused"))
 }
 
@@ -174,10 +174,10 @@ func (p *Provider) takeOver(ctx context.Context, s *session, r *provisionrv1.Lau
 	if err != nil {
 		return nil, provider.Errorf(provider.Unknown, "openstack: %w", fail(err, "looking at a port"))
 	}
-	if left := remaining(port, got.Header); left > 0 {
+	if left := claimTimeLeft(port, got.Header); left > 0 {
 		return nil, busy(left, "an earlier launch may still create the server of port %s: try again in %s", port.ID, left)
 	}
-	mark := fmt.Sprintf("%s%d", claimed, port.RevisionNumber)
+	mark := fmt.Sprintf("%s%d", claimPrefix, port.RevisionNumber)
 	taken, err := ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: &mark, RevisionNumber: &port.RevisionNumber}).Extract()
 	switch {
 	case code(err) == http.StatusPreconditionFailed:
@@ -188,13 +188,13 @@ func (p *Provider) takeOver(ctx context.Context, s *session, r *provisionrv1.Lau
 	return taken, nil
 }
 
-// remaining returns how long a port's claim remains valid, by the cloud's clock.
-func remaining(port *ports.Port, h http.Header) time.Duration {
+// claimTimeLeft returns how long a port's claim remains valid, by the cloud's clock.
+func claimTimeLeft(port *ports.Port, h http.Header) time.Duration {
 	if port.DeviceID != "" {
 		// The server was not found, so it is gone and Nova is about to detach the port.
 		return 0
 	}
-	if !strings.HasPrefix(port.DeviceOwner, claimed) {
+	if !strings.HasPrefix(port.DeviceOwner, claimPrefix) {
 		return 0
 	}
 	now, err := http.ParseTime(h.Get("Date"))
@@ -204,10 +204,10 @@ func remaining(port *ports.Port, h http.Header) time.Duration {
 	return min(max(claimWindow-now.Sub(port.UpdatedAt), 0), claimWindow)
 }
 
-// release gives up a claim, so that the next launch need not wait. Failure is harmless, because claims expire.
-func (p *Provider) release(ctx context.Context, s *session, found *ports.Port) {
+// releaseClaim gives up a claim, so that the next launch need not wait. Failure is harmless, because claims expire.
+func (p *Provider) releaseClaim(ctx context.Context, s *session, found *ports.Port) {
 	port, err := ports.Get(ctx, s.network, found.ID).Extract()
-	if err == nil && port.DeviceID == "" && strings.HasPrefix(port.DeviceOwner, claimed) {
+	if err == nil && port.DeviceID == "" && strings.HasPrefix(port.DeviceOwner, claimPrefix) {
 		none := ""
 		_, err = ports.Update(ctx, s.network, port.ID, ports.UpdateOpts{DeviceOwner: &none, RevisionNumber: &port.RevisionNumber}).Extract()
 	}

@@ -43,7 +43,7 @@ func (p *Provider) servers(ctx context.Context, s *session, machineID string) ([
 
 // ports lists the cluster's ports, or those of one machine.
 func (p *Provider) ports(ctx context.Context, s *session, machineID string) ([]ports.Port, error) {
-	opts := ports.ListOpts{Description: p.ours(), Limit: listPage}
+	opts := ports.ListOpts{Description: p.clusterDescription(), Limit: listPage}
 	if machineID != "" {
 		opts.Name = portPrefix + machineID
 	}
@@ -52,20 +52,20 @@ func (p *Provider) ports(ctx context.Context, s *session, machineID string) ([]p
 		return nil, fail(err, "listing ports")
 	}
 	return slices.DeleteFunc(all, func(port ports.Port) bool {
-		id, ok := p.claims(&port)
+		id, ok := p.machineOfPort(&port)
 		return !ok || machineID != "" && id != machineID
 	}), nil
 }
 
-// traces are the servers and ports of one machine, oldest first.
-type traces struct {
+// machineResources are the servers and ports of one machine, oldest first.
+type machineResources struct {
 	servers []servers.Server
 	ports   []ports.Port
 }
 
 // find returns a machine's ports, and the servers that have its tag or are attached to those ports.
-func (p *Provider) find(ctx context.Context, s *session, machineID string) (traces, error) {
-	var t traces
+func (p *Provider) find(ctx context.Context, s *session, machineID string) (machineResources, error) {
+	var t machineResources
 	var err error
 	// List ports first. A port is created before its server, so a concurrent new server is found by its port or its tag.
 	if t.ports, err = p.ports(ctx, s, machineID); err != nil {
@@ -78,7 +78,7 @@ func (p *Provider) find(ctx context.Context, s *session, machineID string) (trac
 		if slices.ContainsFunc(t.servers, func(server servers.Server) bool { return server.ID == port.DeviceID }) {
 			continue
 		}
-		server, err := p.plugged(ctx, s, &port)
+		server, err := p.serverOfPort(ctx, s, &port)
 		if err != nil {
 			return t, err
 		}
@@ -93,9 +93,9 @@ func (p *Provider) find(ctx context.Context, s *session, machineID string) (trac
 	return t, nil
 }
 
-// plugged returns the server that the port belongs to, or nil. Lists omit the servers of an unreachable cell, whereas this lookup
+// serverOfPort returns the server that the port belongs to, or nil. Lists omit the servers of an unreachable cell, whereas this lookup
 // fails for them.
-func (p *Provider) plugged(ctx context.Context, s *session, port *ports.Port) (*servers.Server, error) {
+func (p *Provider) serverOfPort(ctx context.Context, s *session, port *ports.Port) (*servers.Server, error) {
 	if port.DeviceID == "" {
 		return nil, nil
 	}
@@ -110,7 +110,7 @@ func (p *Provider) plugged(ctx context.Context, s *session, port *ports.Port) (*
 }
 
 // main returns the server attached to one of the ports, and that port; otherwise the oldest of each. Either may be nil.
-func (t traces) main() (*servers.Server, *ports.Port) {
+func (t machineResources) main() (*servers.Server, *ports.Port) {
 	for n := range t.ports {
 		for m := range t.servers {
 			if t.servers[m].ID == t.ports[n].DeviceID {
@@ -129,8 +129,8 @@ func (t traces) main() (*servers.Server, *ports.Port) {
 	return server, port
 }
 
-// absentOr classifies err, treating a 404 as success.
-func absentOr(err error, doing string) error {
+// ignoreMissing classifies err, treating a 404 as success.
+func ignoreMissing(err error, doing string) error {
 	if missing(err) {
 		return nil
 	}

@@ -23,7 +23,7 @@ func (p *Provider) groupName(pool string) string { return "provisionr-" + p.clus
 
 // allGroups lists the cluster's groups by pool, oldest first. Concurrent creation can leave a pool with several.
 func (p *Provider) allGroups(ctx context.Context, s *session) (map[string][]groups.SecGroup, error) {
-	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: p.ours(), Limit: listPage}), groups.ExtractGroups)
+	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: p.clusterDescription(), Limit: listPage}), groups.ExtractGroups)
 	if err != nil {
 		return nil, fail(err, "listing security groups")
 	}
@@ -32,7 +32,7 @@ func (p *Provider) allGroups(ctx context.Context, s *session) (map[string][]grou
 	})
 	found := map[string][]groups.SecGroup{}
 	for _, group := range all {
-		if pool, ok := strings.CutPrefix(group.Name, p.groupName("")); ok && group.Description == p.ours() {
+		if pool, ok := strings.CutPrefix(group.Name, p.groupName("")); ok && group.Description == p.clusterDescription() {
 			found[pool] = append(found[pool], group)
 		}
 	}
@@ -49,8 +49,8 @@ func (p *Provider) groups(ctx context.Context, s *session) (map[string]groups.Se
 	return found, err
 }
 
-// furtherGroups finds the project's additional security groups for machines, by id, name or tag.
-func (p *Provider) furtherGroups(ctx context.Context, s *session, names []string) ([]string, error) {
+// extraGroups finds the project's additional security groups for machines, by id, name or tag.
+func (p *Provider) extraGroups(ctx context.Context, s *session, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
@@ -105,7 +105,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewal
 		}
 	}
 	for _, r := range extra {
-		if err := absentOr(rules.Delete(ctx, s.network, r.ID).ExtractErr(), "deleting a rule of group "+group.Name); err != nil {
+		if err := ignoreMissing(rules.Delete(ctx, s.network, r.ID).ExtractErr(), "deleting a rule of group "+group.Name); err != nil {
 			return err
 		}
 	}
@@ -114,7 +114,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewal
 
 // makeGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
 func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (groups.SecGroup, error) {
-	made, err := groups.Create(ctx, s.network, groups.CreateOpts{Name: p.groupName(pool), Description: p.ours()}).Extract()
+	made, err := groups.Create(ctx, s.network, groups.CreateOpts{Name: p.groupName(pool), Description: p.clusterDescription()}).Extract()
 	if err != nil {
 		return groups.SecGroup{}, fail(err, "creating security group "+p.groupName(pool))
 	}
@@ -123,11 +123,11 @@ func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (grou
 		return groups.SecGroup{}, err
 	}
 	if len(all[pool]) == 0 {
-		return groups.SecGroup{}, provider.Errorf(provider.Unknown, "openstack: security group %s is gone again", made.Name)
+		return groups.SecGroup{}, provider.Errorf(provider.Unknown, "openstack: security group %s was deleted right after its creation", made.Name)
 	}
 	first := all[pool][0]
 	if first.ID != made.ID {
-		err = absentOr(groups.Delete(ctx, s.network, made.ID).ExtractErr(), "deleting the second security group "+made.Name)
+		err = ignoreMissing(groups.Delete(ctx, s.network, made.ID).ExtractErr(), "deleting the second security group "+made.Name)
 	}
 	return first, err
 }
@@ -143,11 +143,11 @@ func (p *Provider) tagGroup(ctx context.Context, s *session, firewall provider.F
 			wanted = append(wanted, t)
 		}
 	}
-	p.tagFor(ctx, s, "security-groups", group.ID, wanted)
+	p.setTags(ctx, s, "security-groups", group.ID, wanted)
 }
 
-// tagFor sets informational tags on a Neutron resource. It ignores failures, because a cloud may not support tags.
-func (p *Provider) tagFor(ctx context.Context, s *session, kind, id string, tags []string) {
+// setTags sets informational tags on a Neutron resource. It ignores failures, because a cloud may not support tags.
+func (p *Provider) setTags(ctx context.Context, s *session, kind, id string, tags []string) {
 	_, err := attributestags.ReplaceAll(ctx, s.network, kind, id, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
 	if err != nil {
 		p.log.DebugContext(ctx, "cannot set tags", "kind", kind, "id", id, "err", fail(err, "setting tags"))
@@ -184,7 +184,7 @@ func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall)
 		lines = append(lines, r.text(pools))
 	}
 	for _, r := range extra {
-		lines = append(lines, "remove "+read(r).text(pools))
+		lines = append(lines, "remove "+ruleOf(r).text(pools))
 	}
 	// A rule whose source is a pool appears once per IP version.
 	seen := map[string]bool{}
@@ -235,7 +235,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 		}
 		for _, others := range all {
 			for _, other := range others {
-				err = errors.Join(err, p.forget(ctx, s, other, group.ID))
+				err = errors.Join(err, p.deleteRulesFrom(ctx, s, other, group.ID))
 			}
 		}
 		if err != nil {
@@ -245,7 +245,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 		if code(err) == http.StatusConflict {
 			return inUse(group.Name, "a port")
 		}
-		if err := absentOr(err, "deleting security group "+group.Name); err != nil {
+		if err := ignoreMissing(err, "deleting security group "+group.Name); err != nil {
 			return err
 		}
 	}
@@ -256,12 +256,12 @@ func inUse(group, by string) error {
 	return provider.Errorf(provider.Unknown, "openstack: security group %s is still used by %s", group, by)
 }
 
-// forget deletes the rules of a group whose source is the named group.
-func (p *Provider) forget(ctx context.Context, s *session, group groups.SecGroup, named string) error {
+// deleteRulesFrom deletes the rules of a group whose source is the named group.
+func (p *Provider) deleteRulesFrom(ctx context.Context, s *session, group groups.SecGroup, named string) error {
 	var failed error
 	for _, r := range group.Rules {
 		if r.RemoteGroupID == named && group.ID != named {
-			failed = errors.Join(failed, absentOr(rules.Delete(ctx, s.network, r.ID).ExtractErr(), "deleting a rule of group "+group.Name))
+			failed = errors.Join(failed, ignoreMissing(rules.Delete(ctx, s.network, r.ID).ExtractErr(), "deleting a rule of group "+group.Name))
 		}
 	}
 	return failed

@@ -16,7 +16,7 @@ import (
 func (p *Provider) floating(ctx context.Context, s *session, machineID string) ([]floatingips.FloatingIP, error) {
 	opts := floatingips.ListOpts{Limit: listPage}
 	if machineID != "" {
-		opts.Description = p.oursFor(machineID)
+		opts.Description = p.machineDescription(machineID)
 	}
 	all, err := pages(ctx, floatingips.List(s.network, opts), floatingips.ExtractFloatingIPs)
 	if missing(err) {
@@ -31,10 +31,10 @@ func (p *Provider) floating(ctx context.Context, s *session, machineID string) (
 	}), nil
 }
 
-// expose gives the machine's port a floating IP if the request asks for one.
-func (p *Provider) expose(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
+// ensureFloatingIP gives the machine's port a floating IP if the request asks for one.
+func (p *Provider) ensureFloatingIP(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	if r.GetPublicAddress() != "" && port != nil {
-		return p.fix(ctx, s, r, port)
+		return p.associateReserved(ctx, s, r, port)
 	}
 	network := r.GetChoice().GetExtra()[extraPublic]
 	if network == "" || port == nil {
@@ -45,15 +45,15 @@ func (p *Provider) expose(ctx context.Context, s *session, r *provisionrv1.Launc
 		return err
 	}
 	made, err := floatingips.Create(ctx, s.network, floatingips.CreateOpts{
-		Description: p.oursFor(r.GetMachineId()), FloatingNetworkID: network, PortID: port.ID, FixedIP: r.GetAddress(),
+		Description: p.machineDescription(r.GetMachineId()), FloatingNetworkID: network, PortID: port.ID, FixedIP: r.GetAddress(),
 	}).Extract()
 	if err = fail(err, "creating a floating IP"); provider.KindOf(err) == provider.QuotaExceeded {
-		return provider.Errorf(provider.QuotaExceeded, "%w; those that the project has and does not use can be named in placement.publicAddresses", err)
+		return provider.Errorf(provider.QuotaExceeded, "%w; to reuse the project's unused floating IPs, list them in placement.publicAddresses", err)
 	}
 	if err != nil {
 		return err
 	}
-	p.tagFor(ctx, s, "floatingips", made.ID, append(p.tags(r), labelTags(r.GetLabels())...))
+	p.setTags(ctx, s, "floatingips", made.ID, append(p.tags(r), labelTags(r.GetLabels())...))
 	return nil
 }
 
@@ -83,8 +83,8 @@ func (p *Provider) checkAddresses(ctx context.Context, s *session, wanted []stri
 	return nil
 }
 
-// fix associates the machine's reserved floating IP with its port. Neutron disassociates it when the port is deleted.
-func (p *Provider) fix(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
+// associateReserved associates the machine's reserved floating IP with its port. Neutron disassociates it when the port is deleted.
+func (p *Provider) associateReserved(ctx context.Context, s *session, r *provisionrv1.LaunchRequest, port *ports.Port) error {
 	ip, err := p.reserved(ctx, s, r.GetPublicAddress())
 	switch {
 	case err != nil:
@@ -94,7 +94,7 @@ func (p *Provider) fix(ctx context.Context, s *session, r *provisionrv1.LaunchRe
 	case ip.PortID == port.ID:
 		return nil
 	case ip.PortID != "":
-		return provider.Errorf(provider.Held, "openstack: floating IP %s of %s is with port %s", ip.FloatingIP, r.GetSlot(), ip.PortID)
+		return provider.Errorf(provider.Held, "openstack: floating IP %s of %s is in use by port %s", ip.FloatingIP, r.GetSlot(), ip.PortID)
 	}
 	_, err = floatingips.Update(ctx, s.network, ip.ID, floatingips.UpdateOpts{PortID: &port.ID}).Extract()
 	return fail(err, "giving floating IP "+ip.FloatingIP+" to a port")
@@ -106,7 +106,7 @@ func (p *Provider) releaseAddresses(ctx context.Context, s *session, machineID s
 		return err
 	}
 	for _, ip := range there {
-		err = errors.Join(err, absentOr(floatingips.Delete(ctx, s.network, ip.ID).ExtractErr(), "deleting floating IP "+ip.FloatingIP))
+		err = errors.Join(err, ignoreMissing(floatingips.Delete(ctx, s.network, ip.ID).ExtractErr(), "deleting floating IP "+ip.FloatingIP))
 	}
 	return err
 }

@@ -23,7 +23,7 @@ import (
 func (p *Provider) diskMetadata(r *provisionrv1.LaunchRequest, n int) map[string]string {
 	all := map[string]string{}
 	for key, value := range r.GetLabels() {
-		all[unfit.ReplaceAllString(key, "_")] = value
+		all[invalidKeyChars.ReplaceAllString(key, "_")] = value
 	}
 	maps.Copy(all, p.diskMark(r, n))
 	return all
@@ -62,8 +62,8 @@ func (p *Provider) marked(ctx context.Context, s *session, want map[string]strin
 // kept reports whether a volume of the cluster outlives its machines.
 func kept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
 
-// one returns the volume with this identity, or nil. Two matches are an error for an operator to resolve.
-func one(all []volumes.Volume, mark map[string]string) (*volumes.Volume, error) {
+// uniqueVolume returns the volume with this identity, or nil. Two matches are an error for an operator to resolve.
+func uniqueVolume(all []volumes.Volume, mark map[string]string) (*volumes.Volume, error) {
 	var found *volumes.Volume
 	for n := range all {
 		v := &all[n]
@@ -101,11 +101,11 @@ func (p *Provider) holder(ctx context.Context, s *session, v *volumes.Volume, kn
 
 func held(v *volumes.Volume, by *servers.Server) error {
 	return provider.Errorf(provider.Held, "openstack: disk %s of %s (volume %s) is attached to server %s, which is machine %s",
-		v.Metadata[keyDisk], v.Metadata[keySlot], v.ID, by.ID, cmp.Or(by.Metadata[keyMachine], "of nobody here"))
+		v.Metadata[keyDisk], v.Metadata[keySlot], v.ID, by.ID, cmp.Or(by.Metadata[keyMachine], "unknown"))
 }
 
-// near sets the request's zone to that of the slot's kept disks. It returns Held if another machine has one of them.
-func (p *Provider) near(ctx context.Context, s *session, request provider.LaunchRequest) (provider.LaunchRequest, error) {
+// placeNearDisks sets the request's zone to that of the slot's kept disks. It returns Held if another machine has one of them.
+func (p *Provider) placeNearDisks(ctx context.Context, s *session, request provider.LaunchRequest) (provider.LaunchRequest, error) {
 	r := request.Request
 	if len(r.GetKeptDisks()) == 0 {
 		return request, nil
@@ -118,7 +118,7 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 		return request, provider.Uncertain(err)
 	}
 	for _, n := range r.GetKeptDisks() {
-		v, err := one(all, p.diskMark(r, int(n)))
+		v, err := uniqueVolume(all, p.diskMark(r, int(n)))
 		if err != nil {
 			return request, err
 		}
@@ -148,9 +148,9 @@ func (p *Provider) near(ctx context.Context, s *session, request provider.Launch
 	return request, nil
 }
 
-// bound reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
+// volumesAreZonal reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
 // two sets of zones are unrelated, and Nova attaches across them (nova.conf, cross_az_attach).
-func (p *Provider) bound(ctx context.Context, s *session) (bool, error) {
+func (p *Provider) volumesAreZonal(ctx context.Context, s *session) (bool, error) {
 	own, err := p.serverZones(ctx, s)
 	if err != nil {
 		return false, err
@@ -173,7 +173,7 @@ func (p *Provider) bound(ctx context.Context, s *session) (bool, error) {
 // zoneOf returns the zone that a server needs to attach the volume, or "" for any. A cloud's only zone is never requested: Nova's
 // administration guide, "Availability Zones", warns of requests that name the default one.
 func (p *Provider) zoneOf(ctx context.Context, s *session, v *volumes.Volume) (string, error) {
-	bound, err := p.bound(ctx, s)
+	bound, err := p.volumesAreZonal(ctx, s)
 	if err != nil || !bound {
 		return "", err
 	}
@@ -241,7 +241,7 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	case err != nil:
 		return fail(err, "looking at volume "+id)
 	case v.Metadata[keyCluster] != p.cluster || !kept(v):
-		return provider.Errorf(provider.Invalid, "openstack: volume %s is not one that this cluster keeps", id)
+		return provider.Errorf(provider.Invalid, "openstack: volume %s is not a kept disk of this cluster", id)
 	case v.Status == "deleting":
 		return nil
 	}
@@ -254,5 +254,5 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	case v.Status == "in-use" || v.Status == "reserved" || v.Status == "attaching" || v.Status == "detaching":
 		return provider.Errorf(provider.Held, "openstack: volume %s is %s", id, v.Status)
 	}
-	return absentOr(volumes.Delete(ctx, s.volume, id, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+id)
+	return ignoreMissing(volumes.Delete(ctx, s.volume, id, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+id)
 }

@@ -20,15 +20,15 @@ import (
 const (
 	// lingerTime is how long a launch that has begun to create resources may continue after its context ends.
 	lingerTime = 30 * time.Second
-	// followTime is how long to wait for the server that another launch of the machine is about to create.
-	followTime = 30 * time.Second
+	// busyTimeout is how long to wait for the server that another launch of the machine is about to create.
+	busyTimeout = 30 * time.Second
 	// endedTime is how long after a server's deletion a late launch is still rejected.
 	endedTime = 24 * time.Hour
-	// placeTime is how long to wait for Nova to schedule a server, which usually takes a second or two. List shows a later outcome.
-	placeTime = 8 * time.Second
-	// placePoll is the first polling interval. It doubles up to maxPoll.
-	placePoll     = 250 * time.Millisecond
-	placePollMost = 2 * time.Second
+	// scheduleTimeout is how long to wait for Nova to schedule a server, which usually takes a second or two. List shows a later outcome.
+	scheduleTimeout = 8 * time.Second
+	// minPoll is the first polling interval. It doubles up to maxPoll.
+	minPoll = 250 * time.Millisecond
+	maxPoll = 2 * time.Second
 )
 
 // Launch claims the machine's port and creates its server.
@@ -40,13 +40,13 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	if c := r.GetChoice(); c.GetImage() == "" || c.GetType() == "" || c.GetNetwork() == "" {
 		return provider.Instance{}, provider.Errorf(provider.Invalid, "openstack: the request has no choice of image, flavor and network")
 	}
-	s, unlock, err := p.alone(ctx, r.GetMachineId())
+	s, unlock, err := p.lockMachine(ctx, r.GetMachineId())
 	if err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
 	defer unlock()
-	deadline := time.Now().Add(followTime)
-	for wait := placePoll; ; wait = min(2*wait, placePollMost) {
+	deadline := time.Now().Add(busyTimeout)
+	for wait := minPoll; ; wait = min(2*wait, maxPoll) {
 		i, err := p.attempt(ctx, s, request)
 		if !errors.Is(err, errBusy) || time.Now().After(deadline) || provider.Sleep(ctx, wait) != nil {
 			return i, err
@@ -63,11 +63,11 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 	}
 	server, port := there.main()
 	if server == nil {
-		if err := p.ended(ctx, s, r); err != nil {
+		if err := p.checkNotTerminated(ctx, s, r); err != nil {
 			return provider.Instance{}, provider.Uncertain(err)
 		}
 	}
-	request, err = p.near(ctx, s, request)
+	request, err = p.placeNearDisks(ctx, s, request)
 	if err != nil && (server != nil || port != nil) {
 		err = provider.Uncertain(err)
 	}
@@ -83,22 +83,22 @@ func (p *Provider) attempt(ctx context.Context, s *session, request provider.Lau
 		if server, port, err = p.create(whole, s, request, there.ports); err != nil {
 			return provider.Instance{}, err
 		}
-	} else if err := p.expose(whole, s, r, port); err != nil {
+	} else if err := p.ensureFloatingIP(whole, s, r, port); err != nil {
 		return provider.Instance{}, provider.Uncertain(err)
 	}
-	i, err := p.settle(ctx, whole, s, r.GetMachineId(), server, port)
+	i, err := p.awaitScheduling(ctx, whole, s, r.GetMachineId(), server, port)
 	if err != nil || len(r.GetKeptDisks()) == 0 {
 		return i, err
 	}
-	if err := p.furnish(ctx, whole, s, r, i.ProviderID); err != nil {
+	if err := p.attachDisks(ctx, whole, s, r, i.ProviderID); err != nil {
 		return provider.Instance{}, err
 	}
 	return i, nil
 }
 
-// ended rejects a launch whose server was deleted. Nova lists recently deleted servers on request (API reference, "List servers",
+// checkNotTerminated rejects a launch whose server was deleted. Nova lists recently deleted servers on request (API reference, "List servers",
 // changes-since). This keeps a deposed leader from recreating a terminated machine.
-func (p *Provider) ended(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
+func (p *Provider) checkNotTerminated(ctx context.Context, s *session, r *provisionrv1.LaunchRequest) error {
 	name := serverName(r)
 	all, err := pages(ctx, servers.List(s.compute, servers.ListOpts{
 		Name: "^" + name + "$", ChangesSince: time.Now().Add(-endedTime).UTC().Format("2006-01-02T15:04:05Z"), Limit: listPage,
@@ -141,16 +141,16 @@ func (p *Provider) create(ctx context.Context, s *session, request provider.Laun
 		return nil, nil, err
 	}
 	// Get the floating IP first, so that a refusal leaves no running server.
-	if err := p.expose(ctx, s, r, port); err != nil {
-		return nil, nil, p.refuse(ctx, s, r.GetMachineId(), port, err)
+	if err := p.ensureFloatingIP(ctx, s, r, port); err != nil {
+		return nil, nil, p.abortLaunch(ctx, s, r.GetMachineId(), port, err)
 	}
 	if err := p.tagPort(ctx, s, r, port); err != nil {
-		return nil, nil, p.refuse(ctx, s, r.GetMachineId(), port, err)
+		return nil, nil, p.abortLaunch(ctx, s, r.GetMachineId(), port, err)
 	}
 	body, hints := p.serverBody(request, port.ID, s)
 	server, err := servers.Create(ctx, s.compute, body, hints).Extract()
 	if err != nil {
-		return nil, nil, p.refuse(ctx, s, r.GetMachineId(), port, fail(err, "creating a server"))
+		return nil, nil, p.abortLaunch(ctx, s, r.GetMachineId(), port, fail(err, "creating a server"))
 	}
 	if server.ID == "" {
 		return nil, nil, provider.Errorf(provider.Unknown, "openstack: creating a server: the answer has no id")
@@ -160,14 +160,14 @@ func (p *Provider) create(ctx context.Context, s *session, request provider.Laun
 	return server, port, nil
 }
 
-// refuse cleans up after a launch that has a port but no server. It deletes the port after a definite refusal, and keeps it if the
+// abortLaunch cleans up after a launch that has a port but no server. It deletes the port after a definite refusal, and keeps it if the
 // server may still appear.
-func (p *Provider) refuse(ctx context.Context, s *session, machineID string, port *ports.Port, err error) error {
+func (p *Provider) abortLaunch(ctx context.Context, s *session, machineID string, port *ports.Port, err error) error {
 	err = provider.InvalidIfMissing(err)
 	switch provider.KindOf(err) {
 	case provider.QuotaExceeded, provider.NoCapacity, provider.Invalid, provider.Unauthorized, provider.RateLimited, provider.Held:
 		if left := p.removePort(ctx, s, machineID, port); left != nil {
-			return provider.Errorf(provider.Unknown, "%v; and its port is left: %w", err, left)
+			return provider.Errorf(provider.Unknown, "%v; its port could not be deleted: %w", err, left)
 		}
 		return err
 	}
@@ -175,7 +175,7 @@ func (p *Provider) refuse(ctx context.Context, s *session, machineID string, por
 	case code(err) == http.StatusConflict:
 		return provider.Errorf(provider.Unknown, "openstack: another server may have the port: %w", err)
 	case finished(err):
-		p.release(ctx, s, port)
+		p.releaseClaim(ctx, s, port)
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 	if s.tags {
 		opts.Tags = p.tags(r)
 	}
-	opts.BlockDevice = devices(r.GetHardware(), atBoot(r), choice, s.volumeTypes)
+	opts.BlockDevice = devices(r.GetHardware(), disksAtBoot(r), choice, s.volumeTypes)
 	if rootVolume(r.GetHardware(), choice) {
 		opts.ImageRef = ""
 	}
@@ -208,10 +208,10 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 	return opts, hints
 }
 
-// settle waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
-func (p *Provider) settle(ctx, whole context.Context, s *session, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
-	deadline := time.Now().Add(placeTime)
-	for wait := p.poll; undecided(server) && time.Now().Before(deadline); wait = min(2*wait, placePollMost) {
+// awaitScheduling waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
+func (p *Provider) awaitScheduling(ctx, whole context.Context, s *session, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
+	deadline := time.Now().Add(scheduleTimeout)
+	for wait := p.poll; scheduling(server) && time.Now().Before(deadline); wait = min(2*wait, maxPoll) {
 		if provider.Sleep(ctx, wait) != nil {
 			break
 		}
@@ -228,18 +228,18 @@ func (p *Provider) settle(ctx, whole context.Context, s *session, machineID stri
 	case server.TaskState == "deleting":
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s of the machine was terminated", server.ID)
 	case server.Status == "ERROR" && server.LaunchedAt.IsZero():
-		return provider.Instance{}, p.unmake(whole, s, machineID, server)
+		return provider.Instance{}, p.removeFailed(whole, s, machineID, server)
 	}
 	return instance(machineID, server, port), nil
 }
 
-// undecided reports whether Nova is still scheduling the server.
-func undecided(s *servers.Server) bool {
+// scheduling reports whether Nova is still scheduling the server.
+func scheduling(s *servers.Server) bool {
 	return s.Status == "BUILD" && (s.TaskState == "" || s.TaskState == "scheduling")
 }
 
-// unmake deletes a server that failed to start, with its resources, and returns the reason as an error.
-func (p *Provider) unmake(ctx context.Context, s *session, machineID string, server *servers.Server) error {
+// removeFailed deletes a server that failed to start, with its resources, and returns the reason as an error.
+func (p *Provider) removeFailed(ctx context.Context, s *session, machineID string, server *servers.Server) error {
 	if server.Fault.Message == "" { // lists leave it out in some versions
 		if whole, err := servers.Get(ctx, s.compute, server.ID).Extract(); err == nil {
 			server = whole
@@ -250,7 +250,7 @@ func (p *Provider) unmake(ctx context.Context, s *session, machineID string, ser
 		why = "no reason given"
 	}
 	if err := p.remove(ctx, s, machineID, true); err != nil {
-		return provider.Errorf(provider.Unknown, "openstack: server %s could not be started (%s), and not be removed: %w", server.ID, why, err)
+		return provider.Errorf(provider.Unknown, "openstack: server %s could not be started (%s) or removed: %w", server.ID, why, err)
 	}
 	if strings.Contains(why, "Quota") {
 		return provider.Errorf(provider.QuotaExceeded, "openstack: the server could not be started: %s", why)

@@ -58,7 +58,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	for n := range claims {
 		port := &claims[n]
 		if port.DeviceID != "" && !listed[port.DeviceID] {
-			server, err := p.plugged(ctx, s, port)
+			server, err := p.serverOfPort(ctx, s, port)
 			if err != nil {
 				return nil, err
 			}
@@ -68,7 +68,7 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 		}
 	}
 	for n := range claims {
-		machine, _ := p.claims(&claims[n])
+		machine, _ := p.machineOfPort(&claims[n])
 		leftover(machine, "port/"+claims[n].ID, &claims[n])
 	}
 	floating, err := p.floating(ctx, s, "")

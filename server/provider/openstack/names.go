@@ -45,28 +45,28 @@ func tag(key, value string) string {
 	return t
 }
 
-// ours returns the description of the cluster's ports and groups. Unlike tags it can be set at creation, and Neutron filters by it
+// clusterDescription returns the description of the cluster's ports and groups. Unlike tags it can be set at creation, and Neutron filters by it
 // exactly.
-func (p *Provider) ours() string { return keyCluster + "=" + p.cluster }
+func (p *Provider) clusterDescription() string { return keyCluster + "=" + p.cluster }
 
-// oursFor returns the description of a machine's resources that have no name, such as floating IPs.
-func (p *Provider) oursFor(machineID string) string {
-	return p.ours() + " " + keyMachine + "=" + machineID
+// machineDescription returns the description of a machine's resources that have no name, such as floating IPs.
+func (p *Provider) machineDescription(machineID string) string {
+	return p.clusterDescription() + " " + keyMachine + "=" + machineID
 }
 
 // machineOf parses the result of machineDescription.
 func (p *Provider) machineOf(description string) (string, bool) {
-	return strings.CutPrefix(description, p.oursFor(""))
+	return strings.CutPrefix(description, p.machineDescription(""))
 }
 
-// unfit matches the characters that Nova forbids in metadata keys.
-var unfit = regexp.MustCompile(`[^a-zA-Z0-9\-_:. ]`)
+// invalidKeyChars matches the characters that Nova forbids in metadata keys.
+var invalidKeyChars = regexp.MustCompile(`[^a-zA-Z0-9\-_:. ]`)
 
 // metadata returns a server's metadata. Provisionr's keys override the pool's labels.
 func (p *Provider) metadata(r *provisionrv1.LaunchRequest) map[string]string {
 	m := map[string]string{}
 	for k, v := range r.GetLabels() {
-		m[unfit.ReplaceAllString(k, "_")] = v
+		m[invalidKeyChars.ReplaceAllString(k, "_")] = v
 	}
 	m[keyCluster], m[keyMachine], m[keyPool], m[keySlot], m["Name"] = p.cluster, r.GetMachineId(), r.GetPool(), r.GetSlot(), r.GetSlot()
 	return m
@@ -94,9 +94,9 @@ func (p *Provider) owns(s *servers.Server, machineID string) bool {
 	return s.Metadata[keyCluster] == p.cluster && s.Metadata[keyMachine] != "" && (machineID == "" || s.Metadata[keyMachine] == machineID)
 }
 
-// claims returns the machine that a port of this cluster belongs to.
-func (p *Provider) claims(port *ports.Port) (machineID string, ok bool) {
-	if port.Description != p.ours() {
+// machineOfPort returns the machine that a port of this cluster belongs to.
+func (p *Provider) machineOfPort(port *ports.Port) (machineID string, ok bool) {
+	if port.Description != p.clusterDescription() {
 		return "", false
 	}
 	return strings.CutPrefix(port.Name, portPrefix)

@@ -161,7 +161,7 @@ func choose[T any](what, want string, all []T, names func(T) (id, name string), 
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1 && want != "":
-		return none, provider.Errorf(provider.Invalid, "openstack: %d have the name of %s %q: give its id", len(found), what, want)
+		return none, provider.Errorf(provider.Invalid, "openstack: found %d matches for %s %q: give its id", len(found), what, want)
 	case len(found) > 1:
 		return none, provider.Errorf(provider.Invalid, "openstack: the project has more than one %s: name one of %s", what, strings.Join(others, ", "))
 	}

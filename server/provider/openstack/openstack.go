@@ -77,7 +77,7 @@ func New(config Config) (*Provider, error) {
 	}
 	rate := cmp.Or(config.CallsPerSecond, defaultCallsPerSecond)
 	return &Provider{
-		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: placePoll,
+		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: minPoll,
 		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
 	}, nil
 }

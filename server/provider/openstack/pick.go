@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// best is how many flavors are offered where none is named.
-const best = 3
+// maxFlavors is how many flavors are offered where none is named.
+const maxFlavors = 3
 
 // codenames of Debian's releases, which many clouds name their images after.
 var codenames = map[string]string{"11": "bullseye", "12": "bookworm", "13": "trixie"}
@@ -33,11 +33,11 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	case want.GetName() != "":
 		name := provider.Glob(want.GetName())
 		fits = func(i images.Image) bool {
-			return name.MatchString(i.Name) && (want.GetOwner() == "" || i.Owner == want.GetOwner()) && architected(i, wish)
+			return name.MatchString(i.Name) && (want.GetOwner() == "" || i.Owner == want.GetOwner()) && matchesArchitecture(i, wish)
 		}
 	default:
 		fits = func(i images.Image) bool {
-			return runs(i, wish.GetOs()) && architected(i, wish) && (common(wish) || told(i))
+			return matchesOS(i, wish.GetOs()) && matchesArchitecture(i, wish) && (wantsDefaultArchitecture(wish) || hasArchitecture(i))
 		}
 	}
 	var found *images.Image
@@ -54,9 +54,9 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	return found
 }
 
-// runs reports whether an image is of the operating system, by the properties os_distro and os_version of Glance's "Useful
+// matchesOS reports whether an image is of the operating system, by the properties os_distro and os_version of Glance's "Useful
 // image properties", else by its name: "Debian 12", "debian-12-generic", "debian_bookworm".
-func runs(i images.Image, os *provisionrv1.OperatingSystem) bool {
+func matchesOS(i images.Image, os *provisionrv1.OperatingSystem) bool {
 	distro, _ := i.Properties["os_distro"].(string)
 	version := fmt.Sprint(i.Properties["os_version"])
 	if distro != "" && i.Properties["os_version"] != nil {
@@ -69,8 +69,8 @@ func runs(i images.Image, os *provisionrv1.OperatingSystem) bool {
 		(slices.Contains(words, os.GetRelease()) || codenames[os.GetRelease()] != "" && slices.Contains(words, codenames[os.GetRelease()]))
 }
 
-// architected reports whether the image's architecture is the requested one or unspecified.
-func architected(i images.Image, wish *provisionrv1.Wish) bool {
+// matchesArchitecture reports whether the image's architecture is the requested one or unspecified.
+func matchesArchitecture(i images.Image, wish *provisionrv1.Wish) bool {
 	want := architectures[cmp.Or(wish.GetHardware().GetArchitecture(), "amd64")]
 	for _, key := range []string{"architecture", "hw_architecture"} {
 		if is, _ := i.Properties[key].(string); is != "" && is != want {
@@ -80,14 +80,14 @@ func architected(i images.Image, wish *provisionrv1.Wish) bool {
 	return true
 }
 
-// common reports whether the wish is for amd64, which is assumed for images without an architecture.
-func common(wish *provisionrv1.Wish) bool {
+// wantsDefaultArchitecture reports whether the wish is for amd64, which is assumed for images without an architecture.
+func wantsDefaultArchitecture(wish *provisionrv1.Wish) bool {
 	a := wish.GetHardware().GetArchitecture()
 	return a == "" || a == "amd64"
 }
 
-// told reports whether the image specifies its architecture.
-func told(i images.Image) bool {
+// hasArchitecture reports whether the image specifies its architecture.
+func hasArchitecture(i images.Image) bool {
 	return i.Properties["architecture"] != nil || i.Properties["hw_architecture"] != nil
 }
 
@@ -141,7 +141,7 @@ func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.I
 		return cmp.Or(cmp.Compare(a.VCPUs, b.VCPUs), cmp.Compare(a.RAM, b.RAM), cmp.Compare(diskless(a), diskless(b)),
 			cmp.Compare(a.Disk, b.Disk), cmp.Compare(a.Name, b.Name))
 	})
-	return fit[:min(best, len(fit))], nil
+	return fit[:min(maxFlavors, len(fit))], nil
 }
 
 func namedFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) ([]flavors.Flavor, error) {
@@ -168,7 +168,7 @@ func largest(all []flavors.Flavor) string {
 		return cmp.Or(cmp.Compare(b.VCPUs, a.VCPUs), cmp.Compare(b.RAM, a.RAM), cmp.Compare(a.Name, b.Name))
 	})
 	var names []string
-	for _, f := range sorted[:min(best, len(sorted))] {
+	for _, f := range sorted[:min(maxFlavors, len(sorted))] {
 		names = append(names, fmt.Sprintf("%s (%d, %d MiB, %d GiB)", f.Name, f.VCPUs, f.RAM, f.Disk))
 	}
 	return strings.Join(names, ", ")

@@ -55,7 +55,7 @@ func TestPickImage(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]bool{"debian12": true, "Debian_Bookworm": true, "debian-120": false, "Debian 1.2": false, "notdebian 12": false} {
-		if got := runs(image("x", name, 1), os); got != want {
+		if got := matchesOS(image("x", name, 1), os); got != want {
 			t.Errorf("%q: %t", name, got)
 		}
 	}
@@ -129,7 +129,7 @@ func TestUnsupported(t *testing.T) {
 	}
 	p := testProvider(t)
 	needs := &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}
-	if err := p.storable(&session{}, needs, &provisionrv1.Choice{}); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "cinder") {
+	if err := p.checkBlockStorage(&session{}, needs, &provisionrv1.Choice{}); provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "cinder") {
 		t.Errorf("volumes without cinder: %v", err)
 	}
 }

@@ -76,7 +76,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 			if needsVolume(wish.GetHardware(), flavor) {
 				choice.Extra[extraRootGib] = strconv.Itoa(int(max(cmp.Or(wish.GetHardware().GetDiskGib(), defaultRoot), uint32(image.MinDiskGigabytes))))
 			}
-			if err := p.storable(s, wish.GetHardware(), choice); err != nil {
+			if err := p.checkBlockStorage(s, wish.GetHardware(), choice); err != nil {
 				return nil, err
 			}
 			offer.Choices = append(offer.Choices, choice)
@@ -106,7 +106,7 @@ func unsupported(wish *provisionrv1.Wish) error {
 	}
 	for _, disk := range wish.GetHardware().GetDisks() {
 		if disk.GetSizeGib() == 0 {
-			what = "a further disk without size_gib"
+			what = "a data disk without size_gib"
 		}
 	}
 	if what == "" {
@@ -115,8 +115,8 @@ func unsupported(wish *provisionrv1.Wish) error {
 	return provider.Errorf(provider.Invalid, "openstack has no %s", what)
 }
 
-// storable checks that the cloud has block storage if the choice needs volumes.
-func (p *Provider) storable(s *session, h *provisionrv1.Hardware, choice *provisionrv1.Choice) error {
+// checkBlockStorage checks that the cloud has block storage if the choice needs volumes.
+func (p *Provider) checkBlockStorage(s *session, h *provisionrv1.Hardware, choice *provisionrv1.Choice) error {
 	if s.volume == nil && (rootVolume(h, choice) || len(h.GetDisks()) > 0) {
 		return provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder): "+
 			"hardware.disks, hardware.root_disk.type and keep, and flavor %s, need volumes", choice.GetTypeName())
@@ -212,7 +212,7 @@ func (p *Provider) resolvePlacement(ctx context.Context, s *session, wish *provi
 	if group, ok := groups[wish.GetPool()]; ok {
 		base.Groups = []string{group.ID}
 	}
-	further, err := p.furtherGroups(ctx, s, placement.GetFirewallGroups())
+	further, err := p.extraGroups(ctx, s, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
 	}

@@ -64,8 +64,8 @@ func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 	return want
 }
 
-// read normalizes a Neutron rule.
-func read(r rules.SecGroupRule) rule {
+// ruleOf normalizes a Neutron rule.
+func ruleOf(r rules.SecGroupRule) rule {
 	one := rule{
 		direction: r.Direction, ether: r.EtherType, protocol: strings.ToLower(r.Protocol), first: r.PortRangeMin, last: r.PortRangeMax,
 		group: cmp.Or(r.RemoteGroupID, r.RemoteAddressGroupID),
@@ -98,7 +98,7 @@ func read(r rules.SecGroupRule) rule {
 func difference(want []rule, there []rules.SecGroupRule) (missing []rule, extra []rules.SecGroupRule) {
 	missing = slices.Clone(want)
 	for _, r := range there {
-		have := read(r)
+		have := ruleOf(r)
 		i := slices.IndexFunc(missing, func(w rule) bool { return normal(w) == have })
 		if i < 0 {
 			extra = append(extra, r)

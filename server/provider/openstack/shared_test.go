@@ -20,7 +20,7 @@ func TestNetworkOfAnotherProject(t *testing.T) {
 		}
 		terminate(t, p, "m-1")
 		// An older port of the machine is another launch's claim.
-		claim := object{"id": "port-0000", "name": portPrefix + "m-2", "description": p.ours(), "device_id": "", "device_owner": ""}
+		claim := object{"id": "port-0000", "name": portPrefix + "m-2", "description": p.clusterDescription(), "device_id": "", "device_owner": ""}
 		s, err := p.open(t.Context())
 		if err != nil {
 			t.Fatal(err)

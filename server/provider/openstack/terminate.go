@@ -22,7 +22,7 @@ func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 	if machineID == "" {
 		return provider.Errorf(provider.Invalid, "openstack: no machine is named")
 	}
-	s, unlock, err := p.alone(ctx, machineID)
+	s, unlock, err := p.lockMachine(ctx, machineID)
 	if err != nil {
 		return err
 	}
@@ -30,8 +30,8 @@ func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 	return p.remove(ctx, s, machineID, false)
 }
 
-// alone waits for any launch of the machine, takes its lock and returns the session.
-func (p *Provider) alone(ctx context.Context, machineID string) (s *session, unlock func(), err error) {
+// lockMachine waits for any launch of the machine, takes its lock and returns the session.
+func (p *Provider) lockMachine(ctx context.Context, machineID string) (s *session, unlock func(), err error) {
 	if unlock, err = p.locks.Lock(ctx, machineID); err != nil {
 		return nil, nil, err
 	}
@@ -49,7 +49,7 @@ func (p *Provider) remove(ctx context.Context, s *session, machineID string, wai
 	if err != nil {
 		return err
 	}
-	left := traces{ports: there.ports, servers: slices.DeleteFunc(slices.Clone(there.servers), deleting)}
+	left := machineResources{ports: there.ports, servers: slices.DeleteFunc(slices.Clone(there.servers), deleting)}
 	main, _ := left.main()
 	for n := range left.servers {
 		err = errors.Join(err, p.removeServer(ctx, s, machineID, &left.servers[n], &left.servers[n] == main))
@@ -58,7 +58,7 @@ func (p *Provider) remove(ctx context.Context, s *session, machineID string, wai
 		return join(err)
 	}
 	if wait {
-		if err := p.gone(ctx, s, there.servers); err != nil {
+		if err := p.awaitDeleted(ctx, s, there.servers); err != nil {
 			return err
 		}
 	}
@@ -91,14 +91,14 @@ func (p *Provider) removeServer(ctx context.Context, s *session, machineID strin
 	if deleting(*server) {
 		return nil
 	}
-	if err := p.signVolumes(ctx, s, machineID, server, main); err != nil {
+	if err := p.markVolumes(ctx, s, machineID, server, main); err != nil {
 		return err
 	}
 	err := servers.Delete(ctx, s.compute, server.ID).ExtractErr()
 	if code(err) == http.StatusConflict { // it is being deleted or changed; the caller retries
 		return provider.Errorf(provider.Unknown, "openstack: server %s is busy: %w", server.ID, fail(err, "deleting it"))
 	}
-	return absentOr(err, "deleting server "+server.ID)
+	return ignoreMissing(err, "deleting server "+server.ID)
 }
 
 // removePort deletes the machine's floating IPs and then the port.
@@ -106,16 +106,16 @@ func (p *Provider) removePort(ctx context.Context, s *session, machineID string,
 	if err := p.releaseAddresses(ctx, s, machineID); err != nil {
 		return err
 	}
-	return absentOr(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID)
+	return ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID)
 }
 
-// gone waits until the servers do not exist any more.
-func (p *Provider) gone(ctx context.Context, s *session, all []servers.Server) error {
+// awaitDeleted waits until the servers do not exist any more.
+func (p *Provider) awaitDeleted(ctx context.Context, s *session, all []servers.Server) error {
 	for _, server := range all {
 		doing := "deleting server " + server.ID
-		err := p.until(ctx, goneTime, doing, func() (bool, error) {
+		err := p.pollUntil(ctx, goneTime, doing, func() (bool, error) {
 			_, err := servers.Get(ctx, s.compute, server.ID).Extract()
-			return missing(err), absentOr(err, doing)
+			return missing(err), ignoreMissing(err, doing)
 		})
 		if err != nil {
 			return err
@@ -126,7 +126,7 @@ func (p *Provider) gone(ctx context.Context, s *session, all []servers.Server) e
 
 // Prune implements provider.Provider. It also deletes the ports of launches that lost the claim.
 func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
-	s, unlock, err := p.alone(ctx, machineID)
+	s, unlock, err := p.lockMachine(ctx, machineID)
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	for n := range there.ports {
 		// Among several ports, an unattached one has lost the claim.
 		if len(there.ports) > 1 && there.ports[n].DeviceID == "" {
-			err = errors.Join(err, absentOr(ports.Delete(ctx, s.network, there.ports[n].ID).ExtractErr(), "deleting port "+there.ports[n].ID))
+			err = errors.Join(err, ignoreMissing(ports.Delete(ctx, s.network, there.ports[n].ID).ExtractErr(), "deleting port "+there.ports[n].ID))
 		}
 	}
 	return join(err)

@@ -62,27 +62,27 @@ func (p *Provider) volumes(ctx context.Context, s *session, machineID string) ([
 	return slices.DeleteFunc(all, func(v volumes.Volume) bool { return v.Metadata[keyMachine] == "" }), err
 }
 
-// signVolumes records the owner of the volumes that Nova created with a server, which have no metadata. It must run before the
+// markVolumes records the owner of the volumes that Nova created with a server, which have no metadata. It must run before the
 // server is deleted, or kept volumes and those that Cinder fails to delete could no longer be identified.
-func (p *Provider) signVolumes(ctx context.Context, s *session, machineID string, server *servers.Server, main bool) error {
+func (p *Provider) markVolumes(ctx context.Context, s *session, machineID string, server *servers.Server, main bool) error {
 	if s.volume == nil || len(server.AttachedVolumes) == 0 {
 		return nil
 	}
-	ends, err := p.endings(ctx, s, server.ID)
+	ends, err := p.deleteOnTermination(ctx, s, server.ID)
 	if err != nil {
 		return err
 	}
 	var there []*volumes.Volume
 	for _, attached := range server.AttachedVolumes {
 		volume, err := volumes.Get(ctx, s.volume, attached.ID).Extract()
-		if err := absentOr(err, "looking at volume "+attached.ID); err != nil {
+		if err := ignoreMissing(err, "looking at volume "+attached.ID); err != nil {
 			return err
 		}
 		if volume != nil && volume.ID != "" {
 			there = append(there, volume)
 		}
 	}
-	numbers := numbered(server, there)
+	numbers := diskNumbers(server, there)
 	for _, volume := range there {
 		end := ends[volume.ID]
 		number, made := numbers[volume.ID]
@@ -103,16 +103,16 @@ func (p *Provider) signVolumes(ctx context.Context, s *session, machineID string
 			metadata[keyPool], metadata[keySlot], metadata[keyDisk] = server.Metadata[keyPool], server.Metadata[keySlot], strconv.Itoa(number)
 		}
 		_, err := volumes.Update(ctx, s.volume, volume.ID, volumes.UpdateOpts{Metadata: metadata}).Extract()
-		if err := absentOr(err, "marking volume "+volume.ID); err != nil {
+		if err := ignoreMissing(err, "marking volume "+volume.ID); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// numbered maps the ids of the volumes that Nova created with a server to their position in hardware.disks, or 0 for the root disk.
+// diskNumbers maps the ids of the volumes that Nova created with a server to their position in hardware.disks, or 0 for the root disk.
 // Nova names them after the server (nova/virt/block_device.py) and assigns devices in order. Volumes attached by hand are omitted.
-func numbered(server *servers.Server, all []*volumes.Volume) map[string]int {
+func diskNumbers(server *servers.Server, all []*volumes.Volume) map[string]int {
 	device := func(v *volumes.Volume) string {
 		for _, a := range v.Attachments {
 			if a.ServerID == server.ID {
@@ -138,9 +138,9 @@ func numbered(server *servers.Server, all []*volumes.Volume) map[string]int {
 	return found
 }
 
-// endings returns, by volume id, whether Nova deletes the volume with the server. Before microversion 2.3 the flag is missing, so
+// deleteOnTermination returns, by volume id, whether Nova deletes the volume with the server. Before microversion 2.3 the flag is missing, so
 // all volumes are marked as kept, which does not stop Nova from deleting them.
-func (p *Provider) endings(ctx context.Context, s *session, serverID string) (map[string]bool, error) {
+func (p *Provider) deleteOnTermination(ctx context.Context, s *session, serverID string) (map[string]bool, error) {
 	var answer struct {
 		Volumes []struct {
 			ID   string `json:"id"`
@@ -148,7 +148,7 @@ func (p *Provider) endings(ctx context.Context, s *session, serverID string) (ma
 		} `json:"os-extended-volumes:volumes_attached"`
 	}
 	err := servers.Get(ctx, s.compute, serverID).ExtractInto(&answer)
-	if err := absentOr(err, "looking at server "+serverID); err != nil {
+	if err := ignoreMissing(err, "looking at server "+serverID); err != nil {
 		return nil, err
 	}
 	ends := map[string]bool{}
@@ -167,7 +167,7 @@ func (p *Provider) removeVolumes(ctx context.Context, s *session, machineID stri
 	}
 	for _, v := range all {
 		if len(v.Attachments) == 0 && (v.Status == "available" || v.Status == "error") {
-			err = errors.Join(err, absentOr(volumes.Delete(ctx, s.volume, v.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+v.ID))
+			err = errors.Join(err, ignoreMissing(volumes.Delete(ctx, s.volume, v.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+v.ID))
 		}
 	}
 	return err

@@ -19,7 +19,7 @@ func (r *run) capabilities(t *testing.T, p provider.Provider) {
 		t.Errorf("capabilities %+v, then %+v", a, b)
 	}
 	if _, has := p.(provider.FirewallGroups); p.Capabilities().HostBound && p.Capabilities().Grouped != has {
-		t.Errorf("firewall groups: %t, but other members are told the contrary", has)
+		t.Errorf("firewall groups: %t, but Capabilities.Grouped says otherwise", has)
 	}
 }
 

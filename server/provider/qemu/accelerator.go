@@ -20,9 +20,9 @@ import (
 // probeDeadline bounds the test boot with KVM, which normally takes a second or two.
 const probeDeadline = 30 * time.Second
 
-// likely returns the accelerator and whether the choice is proven. Some hosts offer KVM but cannot boot with it, so KVM is unproven
+// chooseAccelerator returns the accelerator and whether the choice is proven. Some hosts offer KVM but cannot boot with it, so KVM is unproven
 // until a built image provides a kernel to test. A proven choice is cached.
-func (p *Provider) likely(ctx context.Context) (accelerator string, proven bool, err error) {
+func (p *Provider) chooseAccelerator(ctx context.Context) (accelerator string, proven bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.accelerator != "" {

@@ -28,7 +28,7 @@ func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRe
 		return nil, err
 	}
 	var all []string
-	for n, size := range o.further {
+	for n, size := range o.dataDisks {
 		if number := uint32(n + 1); slices.Contains(request.GetKeptDisks(), number) {
 			all = append(all, p.keptPath(request.GetSlot(), number))
 			continue

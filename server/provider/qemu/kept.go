@@ -54,9 +54,9 @@ func (p *Provider) holder(slot string, number uint32) (string, error) {
 	return "", nil
 }
 
-// keep creates or grows the slot's kept disks, preserving their data. Sizes are in bytes. It returns Held if another machine has
+// ensureKeptDisks creates or grows the slot's kept disks, preserving their data. Sizes are in bytes. It returns Held if another machine has
 // one of them. The caller holds the slot's lock.
-func (p *Provider) keep(ctx context.Context, request *provisionrv1.LaunchRequest, further []int64) error {
+func (p *Provider) ensureKeptDisks(ctx context.Context, request *provisionrv1.LaunchRequest, dataDisks []int64) error {
 	slot := request.GetSlot()
 	for _, n := range request.GetKeptDisks() {
 		by, err := p.holder(slot, n)
@@ -64,9 +64,9 @@ func (p *Provider) keep(ctx context.Context, request *provisionrv1.LaunchRequest
 			return err
 		}
 		if by != "" && by != request.GetMachineId() {
-			return provider.Errorf(provider.Held, "disk %d of %s is with machine %s, which is not terminated", n, slot, by)
+			return provider.Errorf(provider.Held, "disk %d of %s is in use by machine %s, which is not terminated", n, slot, by)
 		}
-		path, size := p.keptPath(slot, n), further[n-1]
+		path, size := p.keptPath(slot, n), dataDisks[n-1]
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
 	case err != nil:
 		return host.Unknown("cannot delete disk "+id+": %w", err)
 	case by != "":
-		return provider.Errorf(provider.Held, "disk %s is with machine %s", id, by)
+		return provider.Errorf(provider.Held, "disk %s is in use by machine %s", id, by)
 	}
 	path := p.keptPath(d.GetSlot(), d.GetNumber())
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -49,7 +49,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return fail(err)
 	}
 	if order.accelerator == "" {
-		if order.accelerator, _, err = p.likely(ctx); err != nil {
+		if order.accelerator, _, err = p.chooseAccelerator(ctx); err != nil {
 			return fail(err)
 		}
 	}
@@ -76,7 +76,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err := p.destroy(ctx, id); err != nil {
 		return fail(err)
 	}
-	if err := order.fits(); err != nil {
+	if err := order.checkMemory(); err != nil {
 		return provider.Instance{}, err
 	}
 	// Ignore cancellation, which would leave a half-started machine. Starting is quick.
@@ -89,7 +89,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 			return fail(err)
 		}
 		defer slot.Release()
-		if err := p.keep(making, launch.Request, order.further); err != nil {
+		if err := p.ensureKeptDisks(making, launch.Request, order.dataDisks); err != nil {
 			return fail(err)
 		}
 	}
@@ -117,13 +117,13 @@ func (p *Provider) resume(ctx context.Context, id string) (bool, error) {
 	if err != nil || at != paused {
 		return at != absent, err
 	}
-	return true, p.release(ctx, id)
+	return true, p.unpause(ctx, id)
 }
 
-// release unpauses a recorded machine and marks it as started. It is idempotent.
-func (p *Provider) release(ctx context.Context, id string) error {
+// unpause unpauses a recorded machine and marks it as started. It is idempotent.
+func (p *Provider) unpause(ctx context.Context, id string) error {
 	dir := p.machines.Path(id)
-	_, err := ask(ctx, dir, func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("cont", nil) })
+	_, err := queryQMP(ctx, dir, func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("cont", nil) })
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (p *Provider) boot(ctx context.Context, n network.Network, m machine) error
 	if err := spawn(ctx, group, m); err != nil {
 		return err
 	}
-	return p.release(ctx, m.ID)
+	return p.unpause(ctx, m.ID)
 }
 
 // spawn runs QEMU in the cgroup until it is in the background, and records it.
@@ -223,6 +223,6 @@ type order struct {
 	accelerator     string
 	cpus, memoryMiB uint32
 	// disk is the size of the root disk in bytes, or 0 for the image's size. dataDisks holds the sizes of the others.
-	disk    int64
-	further []int64
+	disk      int64
+	dataDisks []int64
 }

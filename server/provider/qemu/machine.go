@@ -110,7 +110,7 @@ func (p *Provider) recorded(id string) (r record, at stage, err error) {
 func (p *Provider) crashed(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	status, err := ask(ctx, p.machines.Path(id), (*monitor).status)
+	status, err := queryQMP(ctx, p.machines.Path(id), (*monitor).status)
 	return err == nil && deadStatus(status)
 }
 

@@ -69,7 +69,7 @@ func TestLife(t *testing.T) {
 
 	t.Run("ended by itself", func(t *testing.T) {
 		s.launch(s.p, s.request(2))
-		_, err := ask(t.Context(), s.p.machines.Path(machineID(2)), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("quit", nil) })
+		_, err := queryQMP(t.Context(), s.p.machines.Path(machineID(2)), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("quit", nil) })
 		if err != nil {
 			t.Fatal(err)
 		}

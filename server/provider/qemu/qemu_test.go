@@ -287,7 +287,7 @@ func TestWanted(t *testing.T) {
 		"kept":          {h: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Keep: true}}}, ok: true},
 		"kept root":     {h: &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}},
 	} {
-		if err := wanted(test.h, test.i, test.os); (err == nil) != test.ok || err != nil && provider.KindOf(err) != provider.Invalid {
+		if err := checkSupported(test.h, test.i, test.os); (err == nil) != test.ok || err != nil && provider.KindOf(err) != provider.Invalid {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -113,8 +113,8 @@ func (m *monitor) status() (string, error) {
 
 func (m *monitor) close() error { return m.conn.Close() }
 
-// ask runs one query on a new connection.
-func ask[T any](ctx context.Context, dir string, question func(*monitor) (T, error)) (T, error) {
+// queryQMP runs one query on a new connection.
+func queryQMP[T any](ctx context.Context, dir string, question func(*monitor) (T, error)) (T, error) {
 	m, err := dial(ctx, dir)
 	if err != nil {
 		var none T

@@ -47,10 +47,10 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if p.config.Spec.GetGolden() {
 		return refuse(provider.Errorf(provider.Invalid, "provider %s: golden: machines cannot be started from a snapshot yet: remove it", p.config.Name))
 	}
-	if err := wanted(w.GetHardware(), w.GetImage(), w.GetOs()); err != nil {
+	if err := checkSupported(w.GetHardware(), w.GetImage(), w.GetOs()); err != nil {
 		return refuse(err)
 	}
-	accelerator, proven, err := p.likely(ctx)
+	accelerator, proven, err := p.chooseAccelerator(ctx)
 	if err != nil {
 		return refuse(err)
 	}
@@ -101,8 +101,8 @@ func redact(url string) string {
 	return scheme + "://" + authority[strings.LastIndexByte(authority, '@')+1:] + "/" + path
 }
 
-// wanted rejects hardware and images that this provider does not support.
-func wanted(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) error {
+// checkSupported rejects hardware and images that this provider does not support.
+func checkSupported(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) error {
 	refuse := func(format string, args ...any) error { return provider.Errorf(provider.Invalid, format, args...) }
 	if runtime.GOARCH != architecture {
 		return refuse("this host is %s, and virtual machines run on %s hosts", runtime.GOARCH, architecture)
@@ -111,15 +111,15 @@ func wanted(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.Op
 		return refuse("architecture %s: virtual machines are %s", a, architecture)
 	}
 	if types := h.GetTypes(); len(types) > 0 {
-		return refuse("hardware type %q: virtual machines have no types, but cpus, memoryMib and diskGib", types[0])
+		return refuse("hardware type %q: virtual machines have no types: set cpus, memoryMib and diskGib", types[0])
 	}
 	for _, d := range append([]*provisionrv1.Disk{h.GetRootDisk()}, h.GetDisks()...) {
 		if d.GetEncrypted() || d.GetKey() != "" {
-			return refuse("encrypted disks: they are files of this host, which may encrypt its own")
+			return refuse("encrypted disks are not supported: disks are files, so encrypt the host's file system instead")
 		}
 	}
 	if h.GetRootDisk().GetKeep() {
-		return refuse("a root disk that is kept: every machine boots from the image; put the data on one of hardware.disks")
+		return refuse("the root disk cannot be kept: every machine boots from the image; put the data on one of hardware.disks")
 	}
 	for n, d := range h.GetDisks() {
 		if d.GetSizeGib() == 0 {
@@ -174,7 +174,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	if err := p.config.CheckLaunch(launch); err != nil {
 		return nil, err
 	}
-	if err := wanted(request.GetHardware(), request.GetImage(), request.GetOs()); err != nil {
+	if err := checkSupported(request.GetHardware(), request.GetImage(), request.GetOs()); err != nil {
 		return refuse("%w", err)
 	}
 	if len(request.GetKeptDisks()) > 0 && !host.ValidID(request.GetSlot()) {
@@ -196,7 +196,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 		o.disk = defaultDiskGiB << 30
 	}
 	for _, d := range h.GetDisks() {
-		o.further = append(o.further, int64(d.GetSizeGib())<<30)
+		o.dataDisks = append(o.dataDisks, int64(d.GetSizeGib())<<30)
 	}
 	switch a := request.GetChoice().GetExtra()[acceleratorKey]; a {
 	case "", kvm, tcg:
@@ -207,8 +207,8 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	return o, nil
 }
 
-// fits returns NoCapacity if the host has too little memory available.
-func (o *order) fits() error {
+// checkMemory returns NoCapacity if the host has too little memory available.
+func (o *order) checkMemory() error {
 	free, err := availableMiB()
 	if err != nil {
 		return provider.Errorf(provider.Unknown, "cannot read the host's memory: %w", err)

@@ -24,7 +24,7 @@ func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequ
 		return err
 	}
 	if at == paused {
-		return p.release(ctx, request.GetMachineId())
+		return p.unpause(ctx, request.GetMachineId())
 	}
 	n, _, err := p.networks.Place(request)
 	if err != nil {

@@ -30,12 +30,12 @@ func (c *Cloud) holder(d *keptDisk) string {
 	return ""
 }
 
-// free refuses a launch whose disks or reserved address another machine has.
-func (c *Cloud) free(cluster string, r *provisionrv1.LaunchRequest) error {
+// checkNotHeld refuses a launch whose disks or reserved address another machine has.
+func (c *Cloud) checkNotHeld(cluster string, r *provisionrv1.LaunchRequest) error {
 	if address := r.GetPublicAddress(); address != "" {
 		for _, i := range c.instances {
 			if i.Request.GetPublicAddress() == address && i.MachineID != r.GetMachineId() {
-				return provider.Errorf(provider.Held, "address %s of %s is with machine %s", address, r.GetSlot(), i.MachineID)
+				return provider.Errorf(provider.Held, "address %s of %s is in use by machine %s", address, r.GetSlot(), i.MachineID)
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func (c *Cloud) free(cluster string, r *provisionrv1.LaunchRequest) error {
 
 // attach gives an instance one kept disk of its slot, which is made if there is none.
 func (c *Cloud) attach(cluster string, r *provisionrv1.LaunchRequest, instance string, n uint32) error {
-	if err := c.free(cluster, r); err != nil {
+	if err := c.checkNotHeld(cluster, r); err != nil {
 		return err
 	}
 	i, key := c.instances[instance], diskKey{cluster, r.GetSlot(), n}

@@ -22,8 +22,8 @@ const (
 	noticeBefore = 2 * time.Minute
 )
 
-// of returns the instances of a machine, in the order in which they were made.
-func (c *Cloud) of(key machineKey) []*Instance {
+// instancesOf returns the instances of a machine, in the order in which they were made.
+func (c *Cloud) instancesOf(key machineKey) []*Instance {
 	var all []*Instance
 	for _, id := range c.byMachine[key] {
 		all = append(all, c.instances[id])
@@ -34,7 +34,7 @@ func (c *Cloud) of(key machineKey) []*Instance {
 // create returns the machine's instance, creating it if needed.
 func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Instance, error) {
 	key := machineKey{cluster, r.Request.GetMachineId()}
-	if there := c.of(key); len(there) > 0 {
+	if there := c.instancesOf(key); len(there) > 0 {
 		return there[0].Instance, nil
 	}
 	choice := r.Request.GetChoice()
@@ -47,7 +47,7 @@ func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Insta
 	if err := c.check(choice); err != nil {
 		return provider.Instance{}, err
 	}
-	if err := c.fits(choice); err != nil {
+	if err := c.checkCapacity(choice); err != nil {
 		return provider.Instance{}, err
 	}
 	address, err := c.address(r.Request)
@@ -86,13 +86,13 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 		var ctx context.Context
 		ctx, i.stop = context.WithCancel(context.Background())
 		machine := Machine{Request: proto.CloneOf(i.Request), UserData: i.UserData, Address: address}
-		c.machines.Go(func() { c.live(ctx, i, machine) })
+		c.machines.Go(func() { c.runMachine(ctx, i, machine) })
 	}
 	return i
 }
 
-// live boots a machine, and marks it as stopped if Boot returns.
-func (c *Cloud) live(ctx context.Context, i *Instance, m Machine) {
+// runMachine boots a machine, and marks it as stopped if Boot returns.
+func (c *Cloud) runMachine(ctx context.Context, i *Instance, m Machine) {
 	if wait(ctx, c.BootTime) != nil {
 		return
 	}
@@ -235,7 +235,7 @@ func (c *Cloud) Remove(cluster string, machineIDs ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range machineIDs {
-		for _, i := range c.of(machineKey{cluster, id}) {
+		for _, i := range c.instancesOf(machineKey{cluster, id}) {
 			c.remove(i, true)
 		}
 	}
@@ -247,7 +247,7 @@ func (c *Cloud) Duplicate(cluster, machineID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := machineKey{cluster, machineID}
-	if there := c.of(key); len(there) > 0 {
+	if there := c.instancesOf(key); len(there) > 0 {
 		c.add(key, provider.LaunchRequest{Request: there[0].Request, UserData: there[0].UserData}, there[0].Address)
 	}
 }

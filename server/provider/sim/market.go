@@ -110,8 +110,8 @@ func (c *Cloud) check(choice *provisionrv1.Choice) error {
 	return nil
 }
 
-// fits rejects a launch that exceeds the quota, the capacity or its maximum price.
-func (c *Cloud) fits(choice *provisionrv1.Choice) error {
+// checkCapacity rejects a launch that exceeds the quota, the capacity or its maximum price.
+func (c *Cloud) checkCapacity(choice *provisionrv1.Choice) error {
 	if c.quota.set && len(c.instances) >= c.quota.max {
 		return provider.Errorf(provider.QuotaExceeded, "the account may have %d machines and has %d", c.quota.max, len(c.instances))
 	}
@@ -175,7 +175,7 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.allows(w); err != nil {
+	if err := c.checkQuota(w); err != nil {
 		return nil, err
 	}
 	var groups []string
@@ -241,8 +241,8 @@ func imageFor(w *provisionrv1.Wish, architecture string) (string, error) {
 	return "", unknown("image", wanted, all)
 }
 
-// allows refuses a wish for more machines than the quota leaves beside those of other pools.
-func (c *Cloud) allows(w *provisionrv1.Wish) error {
+// checkQuota refuses a wish for more machines than the quota leaves beside those of other pools.
+func (c *Cloud) checkQuota(w *provisionrv1.Wish) error {
 	if !c.quota.set {
 		return nil
 	}

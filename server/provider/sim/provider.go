@@ -64,7 +64,7 @@ func (p *Provider) Launch(ctx context.Context, r provider.LaunchRequest) (provid
 		return provider.Instance{}, err
 	}
 	if len(r.Request.GetKeptDisks()) > 0 || r.Request.GetPublicAddress() != "" {
-		if err := p.call(ctx, opDisks, id, func() error { return p.cloud.free(p.cluster, r.Request) }); err != nil {
+		if err := p.call(ctx, opDisks, id, func() error { return p.cloud.checkNotHeld(p.cluster, r.Request) }); err != nil {
 			return provider.Instance{}, err
 		}
 	}
@@ -85,7 +85,7 @@ func (p *Provider) instance(ctx context.Context, r provider.LaunchRequest) (made
 	id := r.Request.GetMachineId()
 	if r.Request.GetAttempt() > 1 {
 		err = p.call(ctx, opFind, id, func() error {
-			if there := p.cloud.of(machineKey{p.cluster, id}); len(there) > 0 {
+			if there := p.cloud.instancesOf(machineKey{p.cluster, id}); len(there) > 0 {
 				made = there[0].Instance
 			}
 			return nil
@@ -105,7 +105,7 @@ func (p *Provider) instance(ctx context.Context, r provider.LaunchRequest) (made
 func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 	return p.call(ctx, opTerminate, machineID, func() error {
 		key := machineKey{p.cluster, machineID}
-		for _, i := range p.cloud.of(key) {
+		for _, i := range p.cloud.instancesOf(key) {
 			p.cloud.remove(i, true)
 		}
 		delete(p.cloud.leftovers, key)
@@ -119,7 +119,7 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 		if i := p.cloud.instances[keep]; i == nil || i.MachineID != machineID || i.Cluster != p.cluster {
 			return provider.Errorf(provider.NotFound, "machine %s has no instance %q to keep", machineID, keep)
 		}
-		for _, i := range p.cloud.of(machineKey{p.cluster, machineID}) {
+		for _, i := range p.cloud.instancesOf(machineKey{p.cluster, machineID}) {
 			if i.ProviderID != keep {
 				p.cloud.remove(i, false)
 			}
@@ -167,7 +167,7 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 // Console implements provider.Provider.
 func (p *Provider) Console(ctx context.Context, machineID, _ string) (text string, err error) {
 	err = p.call(ctx, opConsole, machineID, func() error {
-		there := p.cloud.of(machineKey{p.cluster, machineID})
+		there := p.cloud.instancesOf(machineKey{p.cluster, machineID})
 		if len(there) == 0 {
 			return provider.Errorf(provider.NotFound, "no machine %q", machineID)
 		}

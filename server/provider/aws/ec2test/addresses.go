@@ -60,7 +60,7 @@ func describeAddresses(c *call, in *describeAddressesIn) (any, *apiError) {
 		return nil, refused
 	}
 	if len(in.PublicIps)+len(in.AllocationIds) > 0 {
-		return nil, c.wrong("UnsupportedOperation", "not implemented here: PublicIps, AllocationIds")
+		return nil, c.violation("UnsupportedOperation", "not implemented here: PublicIps, AllocationIds")
 	}
 	var out describeAddressesOut
 	for _, address := range Elastic() {

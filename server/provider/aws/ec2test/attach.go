@@ -138,7 +138,7 @@ func modifyVolume(c *call, in *modifyVolumeIn) (any, *apiError) {
 	size := v.sizeAt(c.now)
 	switch {
 	case in.Size == nil:
-		return nil, c.wrong("MissingParameter", "not implemented here: a change of anything but the size")
+		return nil, c.violation("MissingParameter", "not implemented here: a change of anything but the size")
 	case v.status(c.now) == "creating":
 		return nil, refuse("IncorrectState", "%s is not 'available' or 'in-use'.", v.id)
 	case *in.Size < size:

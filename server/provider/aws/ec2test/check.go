@@ -48,14 +48,14 @@ func (c *call) check(body []byte) (handler, *apiError) {
 		service, handlers = s.models.STS, stsActions()
 	}
 	if v := c.form.Get("Version"); v != service.Metadata.APIVersion {
-		return nil, c.wrong("InvalidParameterValue", "the API version is "+v)
+		return nil, c.violation("InvalidParameterValue", "the API version is "+v)
 	}
 	if service.Operations[c.action] == nil {
-		return nil, c.wrong("InvalidAction", "The action "+c.action+" is not valid for this web service.")
+		return nil, c.violation("InvalidAction", "The action "+c.action+" is not valid for this web service.")
 	}
 	h := handlers[c.action]
 	if h == nil {
-		return nil, c.wrong("UnsupportedOperation", "not implemented here")
+		return nil, c.violation("UnsupportedOperation", "not implemented here")
 	}
 	form := make(map[string][]string, len(c.form))
 	for key, values := range c.form {
@@ -71,7 +71,7 @@ func (c *call) check(body []byte) (handler, *apiError) {
 func (c *call) checkJSON(body []byte) (handler, *apiError) {
 	h := ssmActions()[c.action]
 	if h == nil {
-		return nil, c.wrong("UnknownOperationException", "not an action of this server")
+		return nil, c.violation("UnknownOperationException", "not an action of this server")
 	}
 	params, problems := c.server.models.SSM.JSONRequest(c.action, body)
 	c.params = params
@@ -97,8 +97,8 @@ func (c *call) complain(problems []model.Problem) *apiError {
 	return first
 }
 
-// wrong records a violation and returns it as a refusal.
-func (c *call) wrong(code, text string) *apiError {
+// violation records a violation and returns it as a refusal.
+func (c *call) violation(code, text string) *apiError {
 	c.server.violate(c, code, text)
 	return refuse(code, "%s", text)
 }

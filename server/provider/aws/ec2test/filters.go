@@ -50,13 +50,13 @@ func (c *call) checkFilters(filters []filter, attr attribute) *apiError {
 	for _, f := range filters {
 		n += len(f.Values)
 		if len(f.Values) == 0 {
-			return c.wrong("InvalidParameterValue", "The filter '"+f.Name+"' has no values")
+			return c.violation("InvalidParameterValue", "The filter '"+f.Name+"' has no values")
 		}
 		if strings.HasPrefix(f.Name, "tag:") || f.Name == "tag-key" {
 			continue
 		}
 		if _, known := attr(f.Name); !known {
-			return c.wrong("InvalidParameterValue", "The filter '"+f.Name+"' is invalid")
+			return c.violation("InvalidParameterValue", "The filter '"+f.Name+"' is invalid")
 		}
 	}
 	if n > maxFilterValues {
@@ -164,7 +164,7 @@ func cutPage[T any](c *call, p page, bounds [2]int, items []T, id func(T) string
 		after = cur.After
 	}
 	if p.Size != nil && (*p.Size < bounds[0] || *p.Size > bounds[1]) {
-		return nil, "", c.wrong("InvalidParameterValue",
+		return nil, "", c.violation("InvalidParameterValue",
 			"Value ( "+strconv.Itoa(*p.Size)+" ) for parameter maxResults is invalid. Expecting a value between "+strconv.Itoa(bounds[0])+" and "+strconv.Itoa(bounds[1])+".")
 	}
 	sorted := slices.SortedFunc(slices.Values(items), func(a, b T) int { return strings.Compare(id(a), id(b)) })
@@ -195,7 +195,7 @@ func cutPage[T any](c *call, p page, bounds [2]int, items []T, id func(T) string
 // exclusive rejects a request with both ids and a page size.
 func (c *call) exclusive(ids []string, p page, what string) *apiError {
 	if len(ids) > 0 && p.Size != nil {
-		return c.wrong("InvalidParameterCombination", "The parameter "+what+" cannot be used with the parameter maxResults")
+		return c.violation("InvalidParameterCombination", "The parameter "+what+" cannot be used with the parameter maxResults")
 	}
 	return nil
 }

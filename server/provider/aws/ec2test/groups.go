@@ -143,7 +143,7 @@ func (c *call) named(id, name *string) (*group, *apiError) {
 	case name != nil:
 		return c.groupNamed(*name, c.server.defaultVPC())
 	}
-	return nil, c.wrong("MissingParameter", "The request must contain the parameter groupName or groupId")
+	return nil, c.violation("MissingParameter", "The request must contain the parameter groupName or groupId")
 }
 
 func deleteGroup(c *call, in *deleteGroupIn) (any, *apiError) {

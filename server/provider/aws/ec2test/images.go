@@ -158,7 +158,7 @@ func describeImages(c *call, in *describeImagesIn) (any, *apiError) {
 		return nil, refused
 	}
 	if len(in.ExecutableUsers) > 0 || in.IncludeDisabled {
-		return nil, c.wrong("UnsupportedOperation", "not implemented here: ExecutableUsers, IncludeDisabled")
+		return nil, c.violation("UnsupportedOperation", "not implemented here: ExecutableUsers, IncludeDisabled")
 	}
 	found, refused := byIDs(in.ImageIds, c.image, c.server.images, func(*image) bool { return true })
 	if refused != nil {

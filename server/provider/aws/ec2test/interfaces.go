@@ -79,7 +79,7 @@ func (p *plan) checkNetwork(c *call) *apiError {
 			}
 		}
 		if len(in.NetworkInterfaces) > 1 || in.NetworkInterfaces[0].NetworkInterfaceId != "" || len(in.NetworkInterfaces[0].Ipv6Addresses) > 0 {
-			return c.wrong("UnsupportedOperation", "not implemented here: several or existing network interfaces, chosen IPv6 addresses")
+			return c.violation("UnsupportedOperation", "not implemented here: several or existing network interfaces, chosen IPv6 addresses")
 		}
 		n := in.NetworkInterfaces[0]
 		if n.DeviceIndex == nil {
@@ -174,7 +174,7 @@ func (p *plan) checkAddress(c *call, address string) *apiError {
 		return refuse("InvalidParameterValue", "The subnet '%s' has no IPv6 CIDR block", p.subnetID())
 	}
 	if p.nic.ipv6 > 1 {
-		return c.wrong("UnsupportedOperation", "not implemented here: more than one IPv6 address")
+		return c.violation("UnsupportedOperation", "not implemented here: more than one IPv6 address")
 	}
 	if address == "" {
 		return nil

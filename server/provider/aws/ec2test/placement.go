@@ -41,7 +41,7 @@ func describePlacementGroups(c *call, in *placementGroupsIn) (any, *apiError) {
 		return nil, refused
 	}
 	if len(in.GroupIds) > 0 {
-		return nil, c.wrong("UnsupportedOperation", "not implemented here: GroupIds")
+		return nil, c.violation("UnsupportedOperation", "not implemented here: GroupIds")
 	}
 	for _, name := range in.GroupNames {
 		if placementGroups()[name] == "" {

@@ -87,7 +87,7 @@ var protocolNames = map[string]string{"1": "icmp", "6": "tcp", "17": "udp", "58"
 // expand makes the rules that a permission stands for.
 func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) {
 	if p.IpProtocol == nil {
-		return nil, c.wrong("MissingParameter", "The request must contain the parameter ipProtocol")
+		return nil, c.violation("MissingParameter", "The request must contain the parameter ipProtocol")
 	}
 	base := rule{group: g, egress: egress, protocol: *p.IpProtocol, from: -1, to: -1, created: c.now}
 	if name, ok := protocolNames[base.protocol]; ok {
@@ -136,7 +136,7 @@ func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) 
 		case x.GroupName != nil:
 			r.source, refused = c.groupNamed(*x.GroupName, g.vpc)
 		default:
-			return nil, c.wrong("MissingParameter", "The request must contain the parameter groupId or groupName")
+			return nil, c.violation("MissingParameter", "The request must contain the parameter groupId or groupName")
 		}
 		if refused != nil {
 			return nil, refused
@@ -149,7 +149,7 @@ func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) 
 		}
 	}
 	if len(rules) == 0 {
-		return nil, c.wrong("MissingParameter", "The request must contain a source or destination of the permission")
+		return nil, c.violation("MissingParameter", "The request must contain a source or destination of the permission")
 	}
 	return rules, nil
 }
@@ -225,7 +225,7 @@ func authorize(egress bool) func(*call, *rulesIn) (any, *apiError) {
 			return nil, refused
 		}
 		if len(in.IpPermissions) == 0 {
-			return nil, c.wrong("MissingParameter", "The request must contain the parameter ipPermissions")
+			return nil, c.violation("MissingParameter", "The request must contain the parameter ipPermissions")
 		}
 		rules, refused := c.expandAll(g, egress, in.IpPermissions)
 		if refused != nil {
@@ -281,7 +281,7 @@ func revoke(egress bool) func(*call, *rulesIn) (any, *apiError) {
 			return nil, refused
 		}
 		if len(in.IpPermissions) > 0 == (len(in.SecurityGroupRuleIds) > 0) {
-			return nil, c.wrong("InvalidParameterCombination", "Either ipPermissions or securityGroupRuleIds are needed")
+			return nil, c.violation("InvalidParameterCombination", "Either ipPermissions or securityGroupRuleIds are needed")
 		}
 		var gone []*rule
 		for _, id := range in.SecurityGroupRuleIds {

@@ -162,20 +162,20 @@ func (c *call) plan(in *runIn) (*plan, *apiError) {
 
 func (p *plan) checkCounts(c *call) *apiError {
 	if p.in.MinCount < 1 || p.in.MaxCount < 1 {
-		return c.wrong("InvalidParameterValue", "Value for parameter minCount or maxCount is invalid. Expecting a value greater than 0.")
+		return c.violation("InvalidParameterValue", "Value for parameter minCount or maxCount is invalid. Expecting a value greater than 0.")
 	}
 	if p.in.MinCount > p.in.MaxCount {
-		return c.wrong("InvalidParameterValue", "maxCount must be at least minCount")
+		return c.violation("InvalidParameterValue", "maxCount must be at least minCount")
 	}
 	return nil
 }
 
 func (p *plan) checkImage(c *call) *apiError {
 	if p.in.ImageId == "" {
-		return c.wrong("MissingParameter", "The request must contain the parameter ImageId")
+		return c.violation("MissingParameter", "The request must contain the parameter ImageId")
 	}
 	if p.in.InstanceType == "" {
-		return c.wrong("MissingParameter", "The default instance type is not offered here: name one")
+		return c.violation("MissingParameter", "The default instance type is not offered here: name one")
 	}
 	var refused *apiError
 	if p.image, refused = c.image(p.in.ImageId); refused != nil {
@@ -195,7 +195,7 @@ func (p *plan) checkImage(c *call) *apiError {
 		return refuse("InvalidPlacementGroup.Unknown", "The Placement Group '%s' is unknown.", g)
 	}
 	if t := p.in.Placement.Tenancy; t != "" && t != "default" {
-		return c.wrong("UnsupportedOperation", "not implemented here: tenancy")
+		return c.violation("UnsupportedOperation", "not implemented here: tenancy")
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func (p *plan) checkMetadata(c *call) *apiError {
 	if m.HttpPutResponseHopLimit != nil {
 		p.metadata.hops = *m.HttpPutResponseHopLimit
 		if p.metadata.hops < 1 || p.metadata.hops > 64 {
-			return c.wrong("InvalidParameterValue", "HttpPutResponseHopLimit must be between 1 and 64")
+			return c.violation("InvalidParameterValue", "HttpPutResponseHopLimit must be between 1 and 64")
 		}
 	}
 	return nil

@@ -65,7 +65,7 @@ func (p *plan) checkMarket(c *call) *apiError {
 	case o.SpotInstanceType == "persistent" && p.spot.behavior == "terminate":
 		return refuse("InvalidParameterCombination", "Persistent requests need the interruption behavior stop or hibernate")
 	case o.SpotInstanceType == "persistent":
-		return c.wrong("UnsupportedOperation", "not implemented here: persistent spot requests")
+		return c.violation("UnsupportedOperation", "not implemented here: persistent spot requests")
 	}
 	if o.MaxPrice != "" {
 		price, err := strconv.ParseFloat(o.MaxPrice, 64)

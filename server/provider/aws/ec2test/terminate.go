@@ -21,7 +21,7 @@ func terminateInstances(c *call, in *terminateIn) (any, *apiError) {
 		return nil, refuse("InvalidParameterValue", "Up to 1000 instances may be terminated at once")
 	}
 	if len(in.InstanceIds) == 0 {
-		return nil, c.wrong("InvalidParameterCombination", "No instances specified")
+		return nil, c.violation("InvalidParameterCombination", "No instances specified")
 	}
 	found, refused := c.listed(in.InstanceIds)
 	if refused != nil {

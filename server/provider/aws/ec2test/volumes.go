@@ -131,7 +131,7 @@ func (p *plan) checkDisks(c *call) *apiError {
 		case seen[m.DeviceName]:
 			return refuse("InvalidBlockDeviceMapping", "Duplicate device name %s", m.DeviceName)
 		case m.VirtualName != "" || m.NoDevice != "":
-			return c.wrong("UnsupportedOperation", "not implemented here: VirtualName, NoDevice")
+			return c.violation("UnsupportedOperation", "not implemented here: VirtualName, NoDevice")
 		case m.Ebs == nil:
 			return refuse("InvalidBlockDeviceMapping", "The block device mapping of %s has no volume", m.DeviceName)
 		}

@@ -17,12 +17,12 @@ func inner(input *os.File) error {
 	result := os.NewFile(4, "result")
 	unix.CloseOnExec(int(result.Fd()))
 	unix.CloseOnExec(int(input.Fd()))
-	err := become(input)
+	err := execInit(input)
 	fmt.Fprintln(result, err)
 	return err
 }
 
-func become(input *os.File) error {
+func execInit(input *os.File) error {
 	var spec Spec
 	if err := json.NewDecoder(input).Decode(&spec); err != nil {
 		return fmt.Errorf("cannot read specification: %w", err)

@@ -41,7 +41,7 @@ func outer(input io.Reader, result *os.File) error {
 	}
 	_, _ = fmt.Fprintln(result, started)
 	_ = result.Close()
-	return k.keep(init)
+	return k.supervise(init)
 }
 
 // prepare sets up the mounts shared by all boots and detaches from the host's file systems.
@@ -148,9 +148,9 @@ func (k *keeper) boot() (*innerProcess, error) {
 	return child, nil
 }
 
-// keep waits for init to exit, and boots the machine again after a reboot. In a PID namespace reboot(2) ends init with SIGHUP for a
+// supervise waits for init to exit, and boots the machine again after a reboot. In a PID namespace reboot(2) ends init with SIGHUP for a
 // restart and with SIGINT for a power-off.
-func (k *keeper) keep(init *innerProcess) error {
+func (k *keeper) supervise(init *innerProcess) error {
 	for {
 		_ = init.cmd.Wait() // the exit status is read below
 		ended := "it was powered off"
@@ -175,7 +175,7 @@ func (k *keeper) keep(init *innerProcess) error {
 // delegate recreates the cgroup of the machine's processes, discarding any state of an earlier boot, and delegates it to the
 // container's root.
 func (k *keeper) delegate() (*os.File, error) {
-	if err := k.sweep(Payload); err != nil {
+	if err := k.removeCgroup(Payload); err != nil {
 		return nil, err
 	}
 	if err := k.group.Mkdir(Payload, 0o755); err != nil {
@@ -189,15 +189,15 @@ func (k *keeper) delegate() (*os.File, error) {
 	return k.group.Open(Payload)
 }
 
-// sweep removes a cgroup tree, retrying while its last processes exit.
-func (k *keeper) sweep(name string) error {
+// removeCgroup removes a cgroup tree, retrying while its last processes exit.
+func (k *keeper) removeCgroup(name string) error {
 	entries, err := fs.ReadDir(k.group.FS(), name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
 		if e.IsDir() {
-			err = errors.Join(err, k.sweep(name+"/"+e.Name()))
+			err = errors.Join(err, k.removeCgroup(name+"/"+e.Name()))
 		}
 	}
 	if err != nil {

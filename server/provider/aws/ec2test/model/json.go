@@ -34,7 +34,7 @@ func (s *Service) json(shape string, body []byte) (map[string]any, []Problem) {
 	decoder.UseNumber()
 	var tree map[string]any
 	if err := decoder.Decode(&tree); err != nil {
-		c.say("SerializationException", "", "", "not a JSON object: "+err.Error())
+		c.report("SerializationException", "", "", "not a JSON object: "+err.Error())
 		return nil, c.problems
 	}
 	c.jsonValue(shape, tree, "")
@@ -43,7 +43,7 @@ func (s *Service) json(shape string, body []byte) (map[string]any, []Problem) {
 
 func (c *checker) jsonValue(name string, value any, path string) {
 	shape := c.service.Shapes[name]
-	wrong := func() { c.say(InvalidParameterValue, name, path, fmt.Sprintf("is not a %s", shape.Type)) }
+	wrong := func() { c.report(InvalidParameterValue, name, path, fmt.Sprintf("is not a %s", shape.Type)) }
 	switch shape.Type {
 	case "structure":
 		object, ok := value.(map[string]any)
@@ -54,14 +54,14 @@ func (c *checker) jsonValue(name string, value any, path string) {
 		for _, member := range slices.Sorted(maps.Keys(object)) {
 			ref := shape.Members[member]
 			if ref == nil {
-				c.say(UnknownParameter, name, join(path, member), "the member is not of the model's "+name)
+				c.report(UnknownParameter, name, join(path, member), "the member is not of the model's "+name)
 				continue
 			}
 			c.jsonValue(ref.Shape, object[member], join(path, member))
 		}
 		for _, member := range shape.Required {
 			if _, ok := object[member]; !ok {
-				c.say(MissingParameter, name, join(path, member), "the required member is missing")
+				c.report(MissingParameter, name, join(path, member), "the required member is missing")
 			}
 		}
 	case "list":

@@ -66,14 +66,14 @@ func (s *Service) Query(action string, form url.Values) (map[string]any, []Probl
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		for _, value := range form[key] {
 			if !root.put(strings.Split(key, "."), value) {
-				c.say(MalformedQueryString, "", key, "the parameter is given more than once")
+				c.report(MalformedQueryString, "", key, "the parameter is given more than once")
 			}
 		}
 	}
 	op := s.Operations[action]
 	if op == nil || op.Input == nil {
 		for name := range root.children {
-			c.say(UnknownParameter, "", name, "the action has no parameters")
+			c.report(UnknownParameter, "", name, "the action has no parameters")
 		}
 		return map[string]any{}, c.problems
 	}
@@ -90,7 +90,7 @@ type checker struct {
 	patterns map[string]*regexp.Regexp
 }
 
-func (c *checker) say(code, shape, path, text string) {
+func (c *checker) report(code, shape, path, text string) {
 	c.problems = append(c.problems, Problem{Code: code, Shape: shape, Path: path, Text: text})
 }
 
@@ -114,7 +114,7 @@ func (c *checker) queryName(member string, ref *Ref) string {
 func (c *checker) queryStruct(shape *Shape, n *node, path string) map[string]any {
 	out := make(map[string]any)
 	if n.value != nil && path != "" {
-		c.say(InvalidParameterValue, "", path, "a structure has no value of its own")
+		c.report(InvalidParameterValue, "", path, "a structure has no value of its own")
 	}
 	known := make(map[string]bool)
 	for _, member := range slices.Sorted(maps.Keys(shape.Members)) {
@@ -124,7 +124,7 @@ func (c *checker) queryStruct(shape *Shape, n *node, path string) map[string]any
 		child := n.children[name]
 		if child == nil {
 			if slices.Contains(shape.Required, member) {
-				c.say(MissingParameter, ref.Shape, join(path, name), "the request must contain it")
+				c.report(MissingParameter, ref.Shape, join(path, name), "the request must contain it")
 			}
 			continue
 		}
@@ -134,7 +134,7 @@ func (c *checker) queryStruct(shape *Shape, n *node, path string) map[string]any
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.children)) {
 		if !known[name] {
-			c.say(UnknownParameter, "", join(path, name), "the parameter is not recognized")
+			c.report(UnknownParameter, "", join(path, name), "the parameter is not recognized")
 		}
 	}
 	return out
@@ -148,11 +148,11 @@ func (c *checker) queryValue(ref *Ref, n *node, path string) any {
 	case "list":
 		return c.queryList(ref, shape, n, path)
 	case "map":
-		c.say(InvalidParameterValue, ref.Shape, path, "maps are not known to this check")
+		c.report(InvalidParameterValue, ref.Shape, path, "maps are not known to this check")
 		return nil
 	}
 	if n.value == nil || len(n.children) > 0 {
-		c.say(UnknownParameter, ref.Shape, path, "a "+shape.Type+" has no parts")
+		c.report(UnknownParameter, ref.Shape, path, "a "+shape.Type+" has no parts")
 		return nil
 	}
 	return c.scalar(ref.Shape, *n.value, path)
@@ -162,14 +162,14 @@ func (c *checker) queryList(ref *Ref, shape *Shape, n *node, path string) any {
 	if n.value != nil {
 		// The query protocol sends an empty list as an empty value; the EC2 protocol has no empty lists.
 		if c.service.Metadata.Protocol == "ec2" || *n.value != "" {
-			c.say(InvalidParameterValue, ref.Shape, path, "a list has no value of its own")
+			c.report(InvalidParameterValue, ref.Shape, path, "a list has no value of its own")
 		}
 	}
 	if c.service.Metadata.Protocol != "ec2" && !shape.Flattened && !ref.Flattened {
 		path += ".member"
 		for name := range n.children {
 			if name != "member" {
-				c.say(UnknownParameter, ref.Shape, join(path, name), "the parameter is not recognized")
+				c.report(UnknownParameter, ref.Shape, join(path, name), "the parameter is not recognized")
 			}
 		}
 		if n = n.children["member"]; n == nil {
@@ -180,7 +180,7 @@ func (c *checker) queryList(ref *Ref, shape *Shape, n *node, path string) any {
 	for i := 1; i <= len(n.children); i++ {
 		child := n.children[strconv.Itoa(i)]
 		if child == nil {
-			c.say(MalformedQueryString, ref.Shape, path, "the items are not numbered from 1 without a gap")
+			c.report(MalformedQueryString, ref.Shape, path, "the items are not numbered from 1 without a gap")
 			break
 		}
 		out = append(out, c.queryValue(shape.Member, child, join(path, strconv.Itoa(i))))

@@ -14,7 +14,7 @@ import (
 func (c *checker) scalar(name, text, path string) any {
 	shape := c.service.Shapes[name]
 	bad := func(what string) any {
-		c.say(InvalidParameterValue, name, path, fmt.Sprintf("%q is not %s", shorten(text), what))
+		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%q is not %s", shorten(text), what))
 		return nil
 	}
 	switch shape.Type {
@@ -65,17 +65,17 @@ func (c *checker) scalar(name, text, path string) any {
 func (c *checker) text(name, text, path string) {
 	shape := c.service.Shapes[name]
 	if len(shape.Enum) > 0 && !slices.Contains(shape.Enum, text) {
-		c.say(InvalidParameterValue, name, path, fmt.Sprintf("%q is not a value of %s", shorten(text), name))
+		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%q is not a value of %s", shorten(text), name))
 	}
 	if !utf8.ValidString(text) {
-		c.say(InvalidParameterValue, name, path, "is not UTF-8")
+		c.report(InvalidParameterValue, name, path, "is not UTF-8")
 	}
 	c.length(name, utf8.RuneCountInString(text), path)
 	if shape.Pattern == "" {
 		return
 	}
 	if re := c.pattern(shape.Pattern); re != nil && !re.MatchString(text) {
-		c.say(InvalidParameterValue, name, path, fmt.Sprintf("%q does not match %s", shorten(text), shape.Pattern))
+		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%q does not match %s", shorten(text), shape.Pattern))
 	}
 }
 
@@ -99,14 +99,14 @@ func (c *checker) pattern(text string) *regexp.Regexp {
 func (c *checker) length(name string, n int, path string) {
 	shape := c.service.Shapes[name]
 	if shape.Min != nil && n < int(*shape.Min) || shape.Max != nil && n > int(*shape.Max) {
-		c.say(InvalidParameterValue, name, path, fmt.Sprintf("the length %d is out of bounds", n))
+		c.report(InvalidParameterValue, name, path, fmt.Sprintf("the length %d is out of bounds", n))
 	}
 }
 
 func (c *checker) bounds(name string, v float64, path string) {
 	shape := c.service.Shapes[name]
 	if shape.Min != nil && v < *shape.Min || shape.Max != nil && v > *shape.Max {
-		c.say(InvalidParameterValue, name, path, fmt.Sprintf("%v is out of bounds", v))
+		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%v is out of bounds", v))
 	}
 }
 

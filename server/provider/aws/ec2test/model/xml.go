@@ -22,19 +22,19 @@ func (s *Service) XML(action string, body []byte) []Problem {
 	c := &checker{service: s}
 	root, err := parse(body)
 	if err != nil {
-		c.say("", "", "", "not XML: "+err.Error())
+		c.report("", "", "", "not XML: "+err.Error())
 		return c.problems
 	}
 	if want := action + "Response"; root.name.Local != want {
-		c.say("", "", root.name.Local, "is not "+want)
+		c.report("", "", root.name.Local, "is not "+want)
 	}
 	// The service's answers end the namespace of the model with a slash.
 	if got, want := strings.TrimSuffix(root.name.Space, "/"), strings.TrimSuffix(s.Metadata.XMLNamespace, "/"); got != want {
-		c.say("", "", root.name.Local, fmt.Sprintf("the namespace is %q, not %q", got, want))
+		c.report("", "", root.name.Local, fmt.Sprintf("the namespace is %q, not %q", got, want))
 	}
 	op := s.Operations[action]
 	if op == nil {
-		c.say("", "", action, "is not an action")
+		c.report("", "", action, "is not an action")
 		return c.problems
 	}
 	if s.Metadata.Protocol == "query" {
@@ -46,7 +46,7 @@ func (s *Service) XML(action string, body []byte) []Problem {
 		// The reference documents the element "return" for actions that the model gives no output.
 		for _, e := range rest {
 			if e.name.Local != "return" || e.text != "true" {
-				c.say("", "", e.name.Local, "the action answers nothing but return")
+				c.report("", "", e.name.Local, "the action answers nothing but return")
 			}
 		}
 		return c.problems
@@ -63,10 +63,10 @@ func (c *checker) wrapped(op *Operation, root *element) {
 			c.xmlStruct(op.Output.Shape, e, "")
 		case e.name.Local == "ResponseMetadata":
 			if rest := c.requestID(e, "RequestId"); len(rest) > 0 {
-				c.say("", "", e.name.Local, "holds more than the request's id")
+				c.report("", "", e.name.Local, "holds more than the request's id")
 			}
 		default:
-			c.say("", "", e.name.Local, "the element is not of the model")
+			c.report("", "", e.name.Local, "the element is not of the model")
 		}
 	}
 }
@@ -82,11 +82,11 @@ func (c *checker) requestID(root *element, name string) []*element {
 		}
 		found++
 		if len(e.text) != 36 {
-			c.say("", "", name, "is not a UUID")
+			c.report("", "", name, "is not a UUID")
 		}
 	}
 	if found != 1 {
-		c.say("", "", name, fmt.Sprintf("is there %d times, not once", found))
+		c.report("", "", name, fmt.Sprintf("is there %d times, not once", found))
 	}
 	return rest
 }
@@ -94,7 +94,7 @@ func (c *checker) requestID(root *element, name string) []*element {
 func (c *checker) xmlStruct(name string, e *element, path string) {
 	shape := c.service.Shapes[name]
 	if strings.TrimSpace(e.text) != "" {
-		c.say("", name, path, "a structure has text")
+		c.report("", name, path, "a structure has text")
 	}
 	byName := c.membersOf(name, shape)
 	seen := make(map[string]bool)
@@ -102,19 +102,19 @@ func (c *checker) xmlStruct(name string, e *element, path string) {
 		at := join(path, child.name.Local)
 		member, ok := byName[child.name.Local]
 		if !ok {
-			c.say("", name, at, "the element is not of the model's "+name)
+			c.report("", name, at, "the element is not of the model's "+name)
 			continue
 		}
 		ref := shape.Members[member]
 		if seen[member] && !ref.Flattened && !c.service.Shapes[ref.Shape].Flattened {
-			c.say("", name, at, "the element is there more than once")
+			c.report("", name, at, "the element is there more than once")
 		}
 		seen[member] = true
 		c.xmlValue(ref.Shape, child, at)
 	}
 	for _, member := range shape.Required {
 		if !seen[member] {
-			c.say("", name, join(path, member), "the required element is missing")
+			c.report("", name, join(path, member), "the required element is missing")
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (c *checker) xmlValue(name string, e *element, path string) {
 		return
 	}
 	if len(e.children) > 0 {
-		c.say("", name, path, "a "+shape.Type+" has elements")
+		c.report("", name, path, "a "+shape.Type+" has elements")
 	}
 	// The service leaves strings that it does not know empty, as <dnsName/>.
 	if shape.Type == "string" && e.text == "" && len(shape.Enum) == 0 {
@@ -165,12 +165,12 @@ func (c *checker) xmlList(name string, shape *Shape, e *element, path string) {
 		want = "member"
 	}
 	if strings.TrimSpace(e.text) != "" {
-		c.say("", name, path, "a list has text")
+		c.report("", name, path, "a list has text")
 	}
 	for i, child := range e.children {
 		at := fmt.Sprintf("%s[%d]", path, i)
 		if child.name.Local != want {
-			c.say("", name, at, fmt.Sprintf("the item is %s, not %s", child.name.Local, want))
+			c.report("", name, at, fmt.Sprintf("the item is %s, not %s", child.name.Local, want))
 		}
 		c.xmlValue(shape.Member.Shape, child, at)
 	}

@@ -18,7 +18,7 @@ func (p *Provider) reserved(ctx context.Context, api *compute.Service) ([]*compu
 	all, err := collect(ctx, api.Addresses.List(p.project, p.region).MaxResults(listPage).Pages, func(page *compute.AddressList) []*compute.Address {
 		return page.Items
 	})
-	return slices.DeleteFunc(all, func(a *compute.Address) bool { return a.AddressType == "INTERNAL" }), p.failed("list addresses", err)
+	return slices.DeleteFunc(all, func(a *compute.Address) bool { return a.AddressType == "INTERNAL" }), p.classify("list addresses", err)
 }
 
 // keyName is the form of Cloud KMS's keys, with or without a version (https://cloud.google.com/kms/docs/resource-hierarchy).
@@ -34,13 +34,13 @@ func (p *Provider) checkKey(key string) error {
 	case form == nil:
 		return provider.Errorf(provider.Invalid, "gce: %q is not a disk encryption key, such as projects/PROJECT/locations/%s/keyRings/RING/cryptoKeys/KEY", key, p.region)
 	case form[1] != p.region && form[1] != "global" && strings.Contains(form[1], "-"): // "europe" and the like have several regions
-		return provider.Errorf(provider.Invalid, "gce: key %s is in location %s: disks in %s take one of that region", key, form[1], p.region)
+		return provider.Errorf(provider.Invalid, "gce: key %s is in location %s: disks in %s need a key in that region", key, form[1], p.region)
 	}
 	return nil
 }
 
-// checkOwn validates the network tags and reserved addresses of a placement.
-func (p *Provider) checkOwn(ctx context.Context, api *compute.Service, placement *provisionrv1.Placement) error {
+// checkPlacement validates the network tags and reserved addresses of a placement.
+func (p *Provider) checkPlacement(ctx context.Context, api *compute.Service, placement *provisionrv1.Placement) error {
 	for _, group := range placement.GetFirewallGroups() {
 		if !name1035.MatchString(group) {
 			return provider.Errorf(provider.Invalid, "gce: %q in placement.firewallGroups is not a valid network tag, such as web-servers", group)
@@ -57,14 +57,14 @@ func (p *Provider) checkOwn(ctx context.Context, api *compute.Service, placement
 	known := namesOf(all, func(a *compute.Address) string { return a.Address })
 	for _, address := range wanted {
 		if !slices.Contains(known, address) {
-			return p.unlike("reserved address", address, "region "+p.region, known, nil)
+			return p.unknownName("reserved address", address, "region "+p.region, known, nil)
 		}
 	}
 	return nil
 }
 
-// free returns Held while another instance uses the machine's reserved address. An insert would fail permanently in that case.
-func (p *Provider) free(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) error {
+// checkAddressFree returns Held while another instance uses the machine's reserved address. An insert would fail permanently in that case.
+func (p *Provider) checkAddressFree(ctx context.Context, api *compute.Service, r *provisionrv1.LaunchRequest) error {
 	if r.GetPublicAddress() == "" {
 		return nil
 	}

@@ -23,10 +23,10 @@ const (
 	diskTime = time.Minute
 )
 
-// until polls done until it returns true or fails. A timeout is an Unknown error.
-func (p *Provider) until(ctx context.Context, most time.Duration, what string, done func() (bool, error)) error {
+// pollUntil polls done until it returns true or fails. A timeout is an Unknown error.
+func (p *Provider) pollUntil(ctx context.Context, most time.Duration, what string, done func() (bool, error)) error {
 	deadline := time.Now().Add(most)
-	for wait := p.poll; ; wait = min(2*wait, placePollMost) {
+	for wait := p.poll; ; wait = min(2*wait, maxPoll) {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
@@ -39,20 +39,20 @@ func (p *Provider) until(ctx context.Context, most time.Duration, what string, d
 	}
 }
 
-// atBoot returns how many data disks are created with the server. The first kept disk and all after it are attached later, in
+// disksAtBoot returns how many data disks are created with the server. The first kept disk and all after it are attached later, in
 // order, because the guest numbers disks as they appear.
-func atBoot(r *provisionrv1.LaunchRequest) int {
+func disksAtBoot(r *provisionrv1.LaunchRequest) int {
 	if len(r.GetKeptDisks()) == 0 {
 		return len(r.GetHardware().GetDisks())
 	}
 	return int(slices.Min(r.GetKeptDisks())) - 1
 }
 
-// furnish attaches the disks that were not created with the server. It resumes the work of an interrupted call.
-func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionrv1.LaunchRequest, id string) error {
+// attachDisks attaches the disks that were not created with the server. It resumes the work of an interrupted call.
+func (p *Provider) attachDisks(ctx, whole context.Context, s *session, r *provisionrv1.LaunchRequest, id string) error {
 	var server *servers.Server
 	// A volume cannot be attached during the build (API reference, "Attach a volume to an instance": 409).
-	err := p.until(ctx, buildTime, "building server "+id, func() (bool, error) {
+	err := p.pollUntil(ctx, buildTime, "building server "+id, func() (bool, error) {
 		var err error
 		server, err = servers.Get(ctx, s.compute, id).Extract()
 		return err == nil && server.Status != "BUILD", fail(err, "looking at server "+id)
@@ -61,14 +61,14 @@ func (p *Provider) furnish(ctx, whole context.Context, s *session, r *provisionr
 		return provider.Uncertain(err)
 	}
 	if server.Status == "ERROR" && server.LaunchedAt.IsZero() {
-		return p.unmake(whole, s, r.GetMachineId(), server)
+		return p.removeFailed(whole, s, r.GetMachineId(), server)
 	}
 	all, err := p.marked(ctx, s, map[string]string{keySlot: r.GetSlot()})
 	if err != nil {
 		return provider.Uncertain(err)
 	}
-	for n := atBoot(r) + 1; n <= len(r.GetHardware().GetDisks()); n++ {
-		v, err := one(all, p.diskMark(r, n))
+	for n := disksAtBoot(r) + 1; n <= len(r.GetHardware().GetDisks()); n++ {
+		v, err := uniqueVolume(all, p.diskMark(r, n))
 		if v == nil && err == nil {
 			v, err = p.makeDisk(whole, s, r, n, server)
 		}
@@ -90,7 +90,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	opts := volumes.CreateOpts{
 		Name: r.GetSlot() + "-disk-" + strconv.Itoa(n), Size: int(disk.GetSizeGib()), VolumeType: disk.GetType(), Metadata: p.diskMetadata(r, n),
 	}
-	bound, err := p.bound(ctx, s)
+	bound, err := p.volumesAreZonal(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	if err != nil {
 		return nil, fail(err, doing)
 	}
-	err = p.until(ctx, diskTime, doing, func() (bool, error) {
+	err = p.pollUntil(ctx, diskTime, doing, func() (bool, error) {
 		v, err := volumes.Get(ctx, s.volume, made.ID).Extract()
 		return err == nil && v.Status != "creating", fail(err, doing)
 	})
@@ -120,7 +120,7 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 		return cmp.Or(cmp.Compare(used(b), used(a)), a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
 	})
 	if first.ID != made.ID {
-		err = absentOr(volumes.Delete(ctx, s.volume, made.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+made.ID)
+		err = ignoreMissing(volumes.Delete(ctx, s.volume, made.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+made.ID)
 	}
 	return &first, err
 }
@@ -136,7 +136,7 @@ func used(v volumes.Volume) int {
 // attach grows a volume if needed, attaches it and waits for the result. The states are those of Cinder's API reference, "Volumes";
 // Nova reserves the volume before it answers, so the attach is not requested twice.
 func (p *Provider) attach(ctx context.Context, s *session, v *volumes.Volume, gib int, serverID string) error {
-	return p.until(ctx, diskTime, "attaching volume "+v.ID, func() (bool, error) {
+	return p.pollUntil(ctx, diskTime, "attaching volume "+v.ID, func() (bool, error) {
 		now, err := volumes.Get(ctx, s.volume, v.ID).Extract()
 		if err != nil {
 			return false, fail(err, "looking at volume "+v.ID)

@@ -24,8 +24,8 @@ const (
 	groupsLimit, rulesLimit = 5, 1000
 )
 
-// partsOf returns a pool's overflow groups in order.
-func partsOf(all []types.SecurityGroup, pool string) []types.SecurityGroup {
+// overflowGroups returns a pool's overflow groups in order.
+func overflowGroups(all []types.SecurityGroup, pool string) []types.SecurityGroup {
 	parts := slices.DeleteFunc(slices.Clone(all), func(g types.SecurityGroup) bool { return tag(g.Tags, tagMore) != pool })
 	slices.SortFunc(parts, func(a, b types.SecurityGroup) int {
 		return strings.Compare(awssdk.ToString(a.GroupName), awssdk.ToString(b.GroupName))
@@ -33,28 +33,28 @@ func partsOf(all []types.SecurityGroup, pool string) []types.SecurityGroup {
 	return parts
 }
 
-// spread adds rules to the primary group and then to overflow groups, which it creates as needed.
-func (p *Provider) spread(ctx context.Context, n network, f provider.Firewall, first types.SecurityGroup, parts []types.SecurityGroup, rules []rule) ([]types.SecurityGroup, error) {
-	rest, err := p.fill(ctx, awssdk.ToString(first.GroupId), rules)
+// spreadRules adds rules to the primary group and then to overflow groups, which it creates as needed.
+func (p *Provider) spreadRules(ctx context.Context, n network, f provider.Firewall, first types.SecurityGroup, parts []types.SecurityGroup, rules []rule) ([]types.SecurityGroup, error) {
+	rest, err := p.fillGroup(ctx, awssdk.ToString(first.GroupId), rules)
 	for i := 0; err == nil && len(rest) > 0; i++ {
 		if i == len(parts) {
 			if i+1 == groupsLimit {
 				return parts, provider.Errorf(provider.QuotaExceeded, "%d rules of pool %s do not fit in %d security groups: allow fewer ranges, or have the quota "+
 					"of rules per security group raised", len(rest), f.Pool, groupsLimit)
 			}
-			part, err := p.createGroup(ctx, n, f.Pool, p.partTags(f.Pool, i+2, f.Labels))
+			part, err := p.createGroup(ctx, n, f.Pool, p.overflowTags(f.Pool, i+2, f.Labels))
 			if err != nil {
 				return parts, err
 			}
 			parts = append(parts, part)
 		}
-		rest, err = p.fill(ctx, awssdk.ToString(parts[i].GroupId), rest)
+		rest, err = p.fillGroup(ctx, awssdk.ToString(parts[i].GroupId), rest)
 	}
 	return parts, err
 }
 
-// fill adds as many rules as fit in a group and returns the rest. It bisects, because the API does not report the quota.
-func (p *Provider) fill(ctx context.Context, group string, rules []rule) (rest []rule, err error) {
+// fillGroup adds as many rules as fit in a group and returns the rest. It bisects, because the API does not report the quota.
+func (p *Provider) fillGroup(ctx context.Context, group string, rules []rule) (rest []rule, err error) {
 	if len(rules) == 0 {
 		return nil, nil
 	}
@@ -66,14 +66,14 @@ func (p *Provider) fill(ctx context.Context, group string, rules []rule) (rest [
 		return rules, nil
 	}
 	first, second := rules[:len(rules)/2], rules[len(rules)/2:]
-	if rest, err = p.fill(ctx, group, first); err != nil || len(rest) > 0 {
+	if rest, err = p.fillGroup(ctx, group, first); err != nil || len(rest) > 0 {
 		return slices.Concat(rest, second), err
 	}
-	return p.fill(ctx, group, second)
+	return p.fillGroup(ctx, group, second)
 }
 
-// join adds all machines of a pool to its overflow groups, including machines launched before the groups existed.
-func (p *Provider) join(ctx context.Context, first types.SecurityGroup, parts []types.SecurityGroup) error {
+// joinOverflowGroups adds all machines of a pool to its overflow groups, including machines launched before the groups existed.
+func (p *Provider) joinOverflowGroups(ctx context.Context, first types.SecurityGroup, parts []types.SecurityGroup) error {
 	if len(parts) == 0 {
 		return nil
 	}
@@ -101,15 +101,15 @@ func (p *Provider) join(ctx context.Context, first types.SecurityGroup, parts []
 			continue
 		}
 		_, err := api.ec2.ModifyNetworkInterfaceAttribute(ctx, &ec2.ModifyNetworkInterfaceAttributeInput{NetworkInterfaceId: n.NetworkInterfaceId, Groups: groups})
-		if err = p.classify(ctx, "add network interface "+awssdk.ToString(n.NetworkInterfaceId)+" to the further security groups of its pool", err); err != nil && provider.KindOf(err) != provider.NotFound {
+		if err = p.classify(ctx, "add network interface "+awssdk.ToString(n.NetworkInterfaceId)+" to the additional security groups of its pool", err); err != nil && provider.KindOf(err) != provider.NotFound {
 			return err
 		}
 	}
 	return nil
 }
 
-// room returns plan warnings if the rules need several groups or a higher quota, and an error if they exceed EC2's hard limit.
-func room(rules []provider.FirewallRule) (lines []string, err error) {
+// checkRuleCount returns plan warnings if the rules need several groups or a higher quota, and an error if they exceed EC2's hard limit.
+func checkRuleCount(rules []provider.FirewallRule) (lines []string, err error) {
 	count := map[string]int{}
 	for _, r := range rules {
 		if r.Pool != "" || r.From.Addr().Is4() {
@@ -122,13 +122,13 @@ func room(rules []provider.FirewallRule) (lines []string, err error) {
 	for _, version := range []string{"IPv4", "IPv6"} {
 		switch n := count[version]; {
 		case n > rulesLimit:
-			return nil, provider.Errorf(provider.Invalid, "the firewall comes to %d rules for %s, more than the %d that EC2 has for a machine: "+
+			return nil, provider.Errorf(provider.Invalid, "the firewall needs %d rules for %s, more than the %d that EC2 allows for a machine: "+
 				"allow fewer ranges, or drop fewer: each range around a dropped one is a rule", n, version, rulesLimit)
-		case n > groupsLimit*usualRules:
+		case n > groupsLimit*defaultRuleQuota:
 			lines = append(lines, fmt.Sprintf("%d rules for %s, more than the %d that a machine can have unless the account's quota of rules per security group is raised: "+
-				"drop or allow fewer ranges", n, version, groupsLimit*usualRules))
-		case n > usualRules:
-			lines = append(lines, fmt.Sprintf("%d rules for %s, so that machines are in up to %d security groups", n, version, (n+usualRules-1)/usualRules))
+				"drop or allow fewer ranges", n, version, groupsLimit*defaultRuleQuota))
+		case n > defaultRuleQuota:
+			lines = append(lines, fmt.Sprintf("%d rules for %s, so that machines are in up to %d security groups", n, version, (n+defaultRuleQuota-1)/defaultRuleQuota))
 		}
 	}
 	return lines, nil
