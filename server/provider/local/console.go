@@ -24,13 +24,14 @@ const outputLimit = 1 << 20
 
 // bounded keeps the first bytes that are written and drops the rest.
 type bounded struct {
-	bytes.Buffer
+	// buf is not embedded, because io.Copy would use its ReadFrom method and bypass the limit.
+	buf   bytes.Buffer
 	limit int
 }
 
 func (b *bounded) Write(data []byte) (int, error) {
-	if room := b.limit - b.Len(); room > 0 {
-		b.Buffer.Write(data[:min(len(data), room)])
+	if room := b.limit - b.buf.Len(); room > 0 {
+		b.buf.Write(data[:min(len(data), room)])
 	}
 	return len(data), nil
 }
@@ -101,5 +102,5 @@ func (p *Provider) journal(ctx context.Context, id string) ([]byte, error) {
 	if err := cmd.Run(); err != nil {
 		return nil, fmt.Errorf("journalctl: %w", err)
 	}
-	return out.Bytes(), nil
+	return out.buf.Bytes(), nil
 }

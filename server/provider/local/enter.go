@@ -49,5 +49,5 @@ func (p *Provider) Enter(ctx context.Context, machineID string, command ...strin
 	out := &bounded{limit: outputLimit}
 	cmd.Stdout, cmd.Stderr = out, out
 	err = cmd.Run()
-	return out.Bytes(), err
+	return out.buf.Bytes(), err
 }

@@ -1,6 +1,8 @@
 package local
 
 import (
+	"io"
+	"strings"
 	"testing"
 )
 
@@ -18,7 +20,15 @@ func TestBounded(t *testing.T) {
 			t.Fatal(n, err)
 		}
 	}
-	if b.String() != "abcab" {
-		t.Errorf("kept %q", b.String())
+	if b.buf.String() != "abcab" {
+		t.Errorf("kept %q", b.buf.String())
+	}
+}
+
+// os/exec fills Stdout with io.Copy, which prefers a writer's ReadFrom method to Write.
+func TestBoundedLimitsACopy(t *testing.T) {
+	b := bounded{limit: 5}
+	if _, err := io.CopyN(&b, strings.NewReader("abcabcabc"), 9); err != nil || b.buf.String() != "abcab" {
+		t.Errorf("kept %q: %v", b.buf.String(), err)
 	}
 }
