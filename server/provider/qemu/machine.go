@@ -35,6 +35,8 @@ const (
 	paused
 	// started: the machine runs.
 	started
+	// hostRebooted: the host has rebooted since the machine started, and Run will restart it.
+	hostRebooted
 	// ended: QEMU has exited.
 	ended
 )
@@ -63,8 +65,8 @@ func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, 
 		return provider.Instance{}, err
 	}
 	switch at {
-	case absent, paused:
-		instance.State = provider.Starting // Launch finishes it
+	case absent, paused, hostRebooted:
+		instance.State = provider.Starting // Launch or Run starts it
 	case started:
 		if instance.State = provider.Running; p.crashed(ctx, id) {
 			instance.State = provider.Stopped
@@ -87,6 +89,9 @@ func (p *Provider) recorded(id string) (r record, at stage, err error) {
 	}
 	if err != nil {
 		return r, absent, err
+	}
+	if r.Machine.ID == id && r.Process.Outlived() {
+		return r, hostRebooted, nil
 	}
 	group, err := p.group(id)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 
 // abandoned reports whether a machine was stopped by a host reboot, or left paused by a server that exited.
 func (p *Provider) abandoned(id string) bool {
-	r, at, err := p.recorded(id)
-	return err == nil && (at == paused || at == ended && r.Machine.ID == id && r.Process.Outlived())
+	at, err := p.stage(id)
+	return err == nil && (at == paused || at == hostRebooted)
 }
 
 // restart starts an abandoned machine. Its network must be there.
