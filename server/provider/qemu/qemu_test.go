@@ -302,3 +302,11 @@ func TestRedact(t *testing.T) {
 		}
 	}
 }
+
+func TestRedactUnescapedPassword(t *testing.T) {
+	for _, password := range []string{"hush/hush", "hush?hush", "hush#hush"} {
+		if got := redact("https://user:" + password + "@example.com/x"); strings.Contains(got, "hush") {
+			t.Errorf("the password is shown: %s", got)
+		}
+	}
+}

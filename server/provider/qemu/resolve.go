@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"runtime"
 	"strings"
 
@@ -63,8 +64,8 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if proven {
 		c.Extra = map[string]string{acceleratorKey: accelerator}
 	}
-	if url := w.GetImage().GetUrl(); url != "" {
-		c.Image, c.ImageName = w.GetImage().GetSha256(), redact(url)
+	if address := w.GetImage().GetUrl(); address != "" {
+		c.Image, c.ImageName = w.GetImage().GetSha256(), redact(address)
 	} else {
 		release, _ := rootfs.Find(w.GetOs().GetDistribution(), w.GetOs().GetRelease())
 		c.Image, c.ImageName = "debian-"+release.Number, "Debian "+release.Number+" from its packages"
@@ -91,14 +92,15 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 }
 
 // redact removes what may be secret in an image's URL: user, password and query.
-func redact(url string) string {
-	url, _, _ = strings.Cut(url, "?")
-	scheme, rest, found := strings.Cut(url, "://")
-	if !found {
-		return url
+func redact(address string) string {
+	if strings.HasPrefix(address, "/") {
+		return address
 	}
-	authority, path, _ := strings.Cut(rest, "/")
-	return scheme + "://" + authority[strings.LastIndexByte(authority, '@')+1:] + "/" + path
+	u, err := url.Parse(address)
+	if err != nil {
+		return "(malformed URL)"
+	}
+	return u.Scheme + "://" + u.Host + cmp.Or(u.EscapedPath(), "/")
 }
 
 // checkSupported rejects hardware and images that this provider does not support.

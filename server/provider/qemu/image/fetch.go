@@ -178,7 +178,8 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL, nil)
 	if err != nil {
 		cancel(nil)
-		return nil, 0, errs.New(errs.Invalid, "invalid URL of the image: %w", err)
+		// Omit the cause: it quotes the URL, which may hold a password.
+		return nil, 0, errs.New(errs.Invalid, "image.url is not a valid URL").WithHint("percent-encode special characters, also in a password")
 	}
 	if offset > 0 {
 		request.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))

@@ -141,3 +141,12 @@ func TestToolsAreNamed(t *testing.T) {
 		t.Errorf("without qemu-img: %v", err)
 	}
 }
+
+func TestMalformedURLIsNotQuoted(t *testing.T) {
+	for _, address := range []string{"http://user:hush%zz@127.0.0.1/x", "http://user:hush/hush@127.0.0.1/x"} {
+		_, err := fetch(t, &Fetcher{Dir: t.TempDir()}, source(address, nil))
+		if !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
