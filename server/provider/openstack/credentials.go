@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -34,7 +35,7 @@ func (p *Provider) credentials() (access, error) {
 		a.chain = "cloud " + cloud + " of clouds.yaml and secure.yaml in " + where
 		a.auth, a.endpoint, a.tls, err = clouds.Parse(clouds.WithCloudName(cloud))
 		if err != nil {
-			return a, a.refused("it cannot be read: " + err.Error())
+			return a, a.refused("it cannot be read: " + redactYAMLError(err))
 		}
 	} else {
 		a.chain = "no cloud is named by the provider or OS_CLOUD; the OS_ variables"
@@ -55,6 +56,17 @@ func (p *Provider) credentials() (access, error) {
 	}
 	a.auth.AllowReauth = a.auth.TokenID == ""
 	return a, a.complete()
+}
+
+var yamlLine = regexp.MustCompile(`line [0-9]+`)
+
+// redactYAMLError keeps only the line number of a YAML parser's error, because the rest may quote a password.
+func redactYAMLError(err error) string {
+	_, detail, found := strings.Cut(err.Error(), "yaml: ")
+	if !found {
+		return err.Error()
+	}
+	return "a file is not valid YAML (check " + cmp.Or(yamlLine.FindString(detail), "that passwords are quoted") + ")"
 }
 
 func (a *access) refused(why string) error {

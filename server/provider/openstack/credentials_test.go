@@ -131,3 +131,18 @@ func TestLingering(t *testing.T) {
 		}
 	})
 }
+
+func TestMalformedCloudsFileIsNotQuoted(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "clouds.yaml")
+	t.Setenv("OS_CLIENT_CONFIG_FILE", path)
+	for auth, want := range map[string]string{"{password: *hush}": "not valid YAML", "hush": "line 3"} {
+		if err := os.WriteFile(path, []byte("clouds:\n  c:\n    auth: "+auth+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := testProvider(t)
+		p.spec = &provisionrv1.OpenstackProvider{Cloud: "c"}
+		if _, err := p.credentials(); err == nil || strings.Contains(err.Error(), "hush") || !strings.Contains(err.Error(), want) {
+			t.Errorf("auth: %s: %v", auth, err)
+		}
+	}
+}
