@@ -3,6 +3,7 @@ package openstack
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,6 +55,9 @@ func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	return found
 }
 
+// nameWord matches a word of an image's name. Dots separate words, except within a version number.
+var nameWord = regexp.MustCompile(`[a-z]*[0-9]+(\.[0-9]+)+|[^ _.()/-]+`)
+
 // matchesOS reports whether an image is of the operating system, by the properties os_distro and os_version of Glance's "Useful
 // image properties", else by its name: "Debian 12", "debian-12-generic", "debian_bookworm".
 func matchesOS(i images.Image, os *provisionrv1.OperatingSystem) bool {
@@ -62,11 +66,13 @@ func matchesOS(i images.Image, os *provisionrv1.OperatingSystem) bool {
 	if distro != "" && i.Properties["os_version"] != nil {
 		return distro == os.GetDistribution() && (version == os.GetRelease() || version == codenames[os.GetRelease()])
 	}
-	words := strings.FieldsFunc(strings.ToLower(i.Name), func(r rune) bool { return strings.ContainsRune(" -_.()/", r) })
+	words := nameWord.FindAllString(strings.ToLower(i.Name), -1)
+	// A version also matches its point releases: 12 matches 12.11.
+	has := func(want string) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return word == want || strings.HasPrefix(word, want+".") })
+	}
 	// debian12 is one word in some clouds.
-	whole := slices.Contains(words, os.GetDistribution()+os.GetRelease())
-	return whole || slices.Contains(words, os.GetDistribution()) &&
-		(slices.Contains(words, os.GetRelease()) || codenames[os.GetRelease()] != "" && slices.Contains(words, codenames[os.GetRelease()]))
+	return has(os.GetDistribution()+os.GetRelease()) || has(os.GetDistribution()) && (has(os.GetRelease()) || has(codenames[os.GetRelease()]))
 }
 
 // matchesArchitecture reports whether the image's architecture is the requested one or unspecified.

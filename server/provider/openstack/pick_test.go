@@ -165,3 +165,22 @@ func TestChoose(t *testing.T) {
 		}
 	}
 }
+
+func TestImageNameWithDottedVersion(t *testing.T) {
+	for _, test := range []struct {
+		name, distribution, release string
+		want                        bool
+	}{
+		{"Debian 12.11", "debian", "12", true},
+		{"Debian 12.11", "debian", "11", false},
+		{"debian12.11.qcow2", "debian", "12", true},
+		{"debian.12.qcow2", "debian", "12", true},
+		{"ubuntu-24.04.1-server", "ubuntu", "24.04", true},
+		{"ubuntu-24.10", "ubuntu", "24.04", false},
+	} {
+		system := &provisionrv1.OperatingSystem{Distribution: test.distribution, Release: test.release}
+		if got := matchesOS(image("x", test.name, 1), system); got != test.want {
+			t.Errorf("%q is %s %s: %t", test.name, test.distribution, test.release, got)
+		}
+	}
+}
