@@ -34,7 +34,13 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 			c.insert = append(c.insert, p.denials(source, link)...)
 		}
 	}
-	return p.apply(ctx, api, project, c)
+	// Remove old rules only once the new ones exist, so that traffic allowed by both is not interrupted. If the quota is full,
+	// remove them anyway to make room for the retry.
+	err = p.apply(ctx, api, project, change{insert: c.insert, patch: c.patch})
+	if err != nil && provider.KindOf(err) != provider.QuotaExceeded {
+		return err
+	}
+	return joinErrors([]error{err, p.apply(ctx, api, project, change{remove: c.remove})})
 }
 
 // PlanFirewall implements provider.FirewallGroups.
