@@ -22,10 +22,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxDownload bounds what is fetched.
+// maxDownload bounds the size of a download, in bytes.
 const maxDownload = 16 << 30
 
-// New returns one resource for each download of the pool, and for each that it has no more.
+// New returns a resource for each listed download, and for each that must be removed.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	client, err := fetch.New(s.Machine)
@@ -33,7 +33,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	for _, d := range s.Pool.GetDownloads() {
 		list = append(list, &download{host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits})
 	}
-	return append(list, left(h, s.Pool, pool)...)
+	return append(list, unlistedDownloads(h, s.Pool, pool)...)
 }
 
 type download struct {
@@ -44,10 +44,10 @@ type download struct {
 	pool   *starts.Pool
 	client *fetch.Client
 	limits limits
-	// broken is why nothing can be fetched.
+	// broken is the error from creating client.
 	broken error
 
-	// mu guards what Check remembers: proofs may check while the runner does.
+	// mu guards seen, because proofs and the runner may call Check concurrently.
 	mu   sync.Mutex
 	seen seen
 }
@@ -55,7 +55,7 @@ type download struct {
 // Name implements converge.Resource.
 func (d *download) Name() string { return "download/" + d.want.Path }
 
-// After implements converge.Ordered: packages bring the programs that unpack, and accounts the owners.
+// After implements converge.Ordered: packages provide the decompressors, and the owner must exist.
 func (d *download) After() []string {
 	return []string{"package", "user", "group", "resolver", "proxy", "filesystem"}
 }
@@ -74,7 +74,6 @@ func (d *download) mode() fs.FileMode {
 	return conffile.Mode(d.want.Mode)
 }
 
-// owner looks up who owns what is made.
 func (d *download) owner() (host.Owner, error) {
 	db, err := d.accounts.Load()
 	if err != nil {
@@ -169,8 +168,7 @@ func isEmpty(dir *os.Root, base string) (bool, error) {
 	return len(names) == 0, nil
 }
 
-// Interrupts implements converge.Interrupting: services that run code from another download in its place are restarted. What is put
-// back, after it drifted, is what they were started with.
+// Interrupts implements converge.Interrupting: a new version restarts the services that use it. Repairing drift does not.
 func (d *download) Interrupts(ctx context.Context) (string, error) {
 	d.mu.Lock()
 	n, err := d.readNote()
@@ -291,7 +289,7 @@ func clean(dir *os.Root, base, part string) error {
 	return nil
 }
 
-// leftover are the ends of names that we give to what becomes a download. Others may have files beside it.
+// leftover matches the suffixes of the agent's temporary files, so that other files next to the target are kept.
 var leftover = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^([0-9a-f]{12}\.part(\.validator)?|[A-Z2-7]{8}\.(tar|new))$`)
 })

@@ -340,7 +340,7 @@ func FuzzExtract(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer root.Close()
-		tr := &tree{root: root, left: 1 << 20, owner: host.Owner{UID: os.Getuid(), GID: os.Getgid()}}
+		tr := &tree{root: root, bytesLeft: 1 << 20, owner: host.Owner{UID: os.Getuid(), GID: os.Getgid()}}
 		first, err := head(in)
 		if err != nil {
 			return

@@ -22,28 +22,28 @@ import (
 
 const maxEntries = 1 << 18
 
-// limits bound what an archive may become.
+// limits bounds the unpacking of an archive.
 type limits struct {
 	// bytes of all files together.
 	bytes int64
-	// time for an outside decompressor.
+	// time for an external decompressor.
 	time time.Duration
 }
 
 var defaultLimits = limits{bytes: 64 << 30, time: 20 * time.Minute}
 
-// refused is an archive that is not what an honest one is.
+// refused returns the error for a malformed or unsafe archive.
 func refused(format string, args ...any) error {
 	return errs.New(errs.Denied, "the archive is refused: "+format, args...)
 }
 
-// tree is a directory that an archive is unpacked into. Nothing is written but through its root, which no link leads out of.
+// tree is a directory being unpacked. All writes go through root, so no link can redirect them outside.
 type tree struct {
-	root    *os.Root
-	strip   int
-	left    int64
-	entries int
-	owner   host.Owner
+	root      *os.Root
+	strip     int
+	bytesLeft int64
+	entries   int
+	owner     host.Owner
 	// dirs get their mode last: one without a write bit could not be filled.
 	dirs []dirMode
 }
@@ -180,7 +180,7 @@ func (t *tree) zipEntry(e *zip.File) error {
 	return t.file(name, mode.Perm(), e.Modified, r)
 }
 
-// name returns where an entry goes; "" says that it is stripped, or the root itself.
+// name returns an entry's destination, or "" for a stripped entry or the root.
 func (t *tree) name(raw string) (string, error) {
 	if t.entries++; t.entries > maxEntries {
 		return "", errs.New(errs.Exhausted, "the archive has more than %d entries", maxEntries)
@@ -193,7 +193,7 @@ func (t *tree) name(raw string) (string, error) {
 		switch p {
 		case "", ".":
 		case "..":
-			return "", refused("name %q leads out", raw)
+			return "", refused("name %q is outside the directory", raw)
 		default:
 			parts = append(parts, p)
 		}
@@ -249,7 +249,7 @@ func (t *tree) file(name string, mode fs.FileMode, at time.Time, r io.Reader) (e
 	if err := t.parents(name); err != nil {
 		return err
 	}
-	// A later entry of the same name replaces the earlier one, as in tar(1): never what a link leads to.
+	// A later entry replaces an earlier one, as in tar(1). Remove that first, so that a link is not followed.
 	if info, err := t.root.Lstat(name); err == nil && !info.IsDir() {
 		if err := t.root.Remove(name); err != nil {
 			return err
@@ -260,8 +260,8 @@ func (t *tree) file(name string, mode fs.FileMode, at time.Time, r io.Reader) (e
 		return refused("%w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	n, err := io.Copy(f, io.LimitReader(r, t.left+1))
-	if t.left -= n; t.left < 0 {
+	n, err := io.Copy(f, io.LimitReader(r, t.bytesLeft+1))
+	if t.bytesLeft -= n; t.bytesLeft < 0 {
 		return errs.New(errs.Exhausted, "the archive is larger than allowed when unpacked")
 	}
 	if err != nil {
@@ -276,8 +276,8 @@ func (t *tree) file(name string, mode fs.FileMode, at time.Time, r io.Reader) (e
 	return nil
 }
 
-// link makes a symbolic link whose target stays in the tree. Two dots are allowed at the target's beginning only: there they
-// climb real directories, while further on they could climb out of what another link leads to.
+// link creates a symbolic link whose target stays in the tree. It allows ".." only at the start of the target, because later on it could
+// escape through another link.
 func (t *tree) link(name, target string) error {
 	climbing, stays := true, target != "" && !path.IsAbs(target) && !strings.ContainsRune(target, 0)
 	for p := range strings.SplitSeq(target, "/") {

@@ -28,11 +28,11 @@ const (
 	maxNote  = 64 << 20
 	// maxNamed bounds how many files a diff names.
 	maxNamed = 5
-	// slowBytes is how much content doubles the wait between two comparisons by content.
+	// Every slowBytes of a download add conffile.FullEvery to the interval between content comparisons.
 	slowBytes = 256 << 20
 )
 
-// note is what was made. It is JSON in the agent's state.
+// note records an installed download.
 type note struct {
 	Path string `json:"path"`
 	// Sha256 is the digest of the download, which may also be a SHA-512.
@@ -40,7 +40,7 @@ type note struct {
 	Strip  uint32 `json:"strip,omitempty"`
 	// Tree says that it is an unpacked archive.
 	Tree bool `json:"tree,omitempty"`
-	// Known says that it is known what was in its place before us, if anything was. An agent that kept nothing wrote notes without it.
+	// Known means that the original file, or its absence, was recorded. Early agents did not do that.
 	Known   bool    `json:"known,omitempty"`
 	Entries []entry `json:"entries"`
 }
@@ -58,7 +58,7 @@ type entry struct {
 	Sum string `json:"sum,omitempty"`
 }
 
-// seen remembers a note, and when content was compared last.
+// seen caches a note and the time of the last content comparison.
 type seen struct {
 	note *note
 	at   time.Time
@@ -84,7 +84,7 @@ func (d *download) readNote() (*note, error) {
 	if json.Unmarshal(content, n) != nil || n.Path != d.want.Path {
 		return nil, nil // what cannot be read is as good as none
 	}
-	// A new agent takes the note's word for the content, until it is time to compare it.
+	// After a restart, trust the note until the next content comparison is due.
 	d.seen = seen{n, time.Now()}
 	return n, nil
 }
@@ -95,7 +95,7 @@ func (d *download) writeNote(dir *os.Root, base string) error {
 		return err
 	}
 	for i := range entries {
-		if err := entries[i].fill(dir, path.Join(base, entries[i].Name)); err != nil {
+		if err := entries[i].computeSum(dir, path.Join(base, entries[i].Name)); err != nil {
 			return err
 		}
 	}
@@ -157,7 +157,7 @@ func list(dir *os.Root, base string) ([]entry, error) {
 
 func (e *entry) regular() bool { return e.Mode&syscall.S_IFMT == syscall.S_IFREG }
 
-func (e *entry) fill(dir *os.Root, name string) (err error) {
+func (e *entry) computeSum(dir *os.Root, name string) (err error) {
 	if e.regular() {
 		e.Sum, err = hashOf(dir, name, sha256.New())
 	}
@@ -176,7 +176,7 @@ func hashOf(dir *os.Root, name string, h hash.Hash) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// compareContent compares what is there with the note or, for a file without one, with its hash.
+// compareContent compares the installed files with the note, or a single file with the desired digest.
 func (d *download) compareContent(dir *os.Root, base string, n *note, own host.Owner) (string, error) {
 	entries, err := list(dir, base)
 	if err != nil {
@@ -207,7 +207,7 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 			}
 		}
 	} else if len(lines) == 0 {
-		differ, err := differing(dir, base, n.Entries, entries, full)
+		differ, err := diffTree(dir, base, n.Entries, entries, full)
 		if err != nil {
 			return "", err
 		}
@@ -219,8 +219,8 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	return strings.Join(lines, "\n"), nil
 }
 
-// differing compares trees entry by entry: both lists are in the order of a walk.
-func differing(dir *os.Root, base string, was, is []entry, full bool) ([]string, error) {
+// diffTree describes how a tree differs from its recorded entries. With full, it also hashes the files.
+func diffTree(dir *os.Root, base string, was, is []entry, full bool) ([]string, error) {
 	then := make(map[string]entry, len(was))
 	for _, e := range was {
 		then[e.Name] = e
@@ -230,7 +230,7 @@ func differing(dir *os.Root, base string, was, is []entry, full bool) ([]string,
 		old, known := then[e.Name]
 		delete(then, e.Name)
 		if full && known && e.regular() {
-			if err := e.fill(dir, path.Join(base, e.Name)); err != nil {
+			if err := e.computeSum(dir, path.Join(base, e.Name)); err != nil {
 				return nil, err
 			}
 		} else if e.regular() {
@@ -255,7 +255,7 @@ func differing(dir *os.Root, base string, was, is []entry, full bool) ([]string,
 
 func fromUnix(mode uint32) fs.FileMode { return conffile.Mode(mode & 0o7777) }
 
-// magic is what the kinds of archives begin with.
+// magic holds the first bytes of each archive format.
 var magic = []struct {
 	kind  string
 	bytes []byte

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// unpack makes a fresh directory of a verified archive, and puts it in the target's place at once.
+// unpack extracts a verified archive into a new directory and atomically replaces the target with it.
 func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (err error) {
 	fresh := "." + base + "." + rand.Text()[:8] + ".new"
 	if err := dir.Mkdir(fresh, 0o700); err != nil {
@@ -23,7 +23,7 @@ func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, 
 	}
 	// After the exchange it is the old tree that is removed.
 	defer func() { err = errors.Join(err, dir.RemoveAll(fresh)) }()
-	if err := d.fill(ctx, dir, fresh, base, part, own); err != nil {
+	if err := d.extractInto(ctx, dir, fresh, base, part, own); err != nil {
 		return err
 	}
 	if err := d.claim(dir, base); err != nil {
@@ -35,7 +35,7 @@ func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, 
 	return dir.Remove(part)
 }
 
-// claim notes that the directory is ours, before it is in its place: one that has no note is somebody else's, and is not replaced.
+// claim records ownership before the directory is moved into place, because a directory without a note is never replaced.
 func (d *download) claim(dir *os.Root, base string) error {
 	d.mu.Lock()
 	n, err := d.readNote()
@@ -54,14 +54,14 @@ func (d *download) claim(dir *os.Root, base string) error {
 	return d.save(&note{Path: d.want.Path, Tree: true})
 }
 
-// fill unpacks into the directory, and makes it durable.
-func (d *download) fill(ctx context.Context, dir *os.Root, fresh, base, part string, own host.Owner) error {
+// extractInto unpacks into the directory, and makes it durable.
+func (d *download) extractInto(ctx context.Context, dir *os.Root, fresh, base, part string, own host.Owner) error {
 	root, err := dir.OpenRoot(fresh)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	t := &tree{root: root, strip: int(d.want.Strip), left: d.limits.bytes, owner: own}
+	t := &tree{root: root, strip: int(d.want.Strip), bytesLeft: d.limits.bytes, owner: own}
 	f, kind, err := d.archive(ctx, dir, base, part)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (d *download) fill(ctx context.Context, dir *os.Root, fresh, base, part str
 	return errors.Join(top.Chown(own.UID, own.GID), top.Chmod(d.mode()), unix.Syncfs(int(top.Fd())), top.Close())
 }
 
-// archive opens the archive. One that only an outside program reads is decompressed into a file without a name first.
+// archive opens the archive and returns its format. It first decompresses xz and zstd into an unlinked file.
 func (d *download) archive(ctx context.Context, dir *os.Root, base, part string) (*os.File, string, error) {
 	f, err := dir.Open(part)
 	if err != nil {
@@ -97,13 +97,12 @@ func (d *download) archive(ctx context.Context, dir *os.Root, base, part string)
 		return nil, "", errors.Join(err, f.Close())
 	}
 	defer f.Close()
-	// Its name is not needed: the program gets both files by their descriptors here, so that nobody who may write to a
-	// directory on the way can put another in their place.
+	// The program gets both files by descriptor, so that a user who can write to a parent directory cannot substitute others.
 	if err := dir.Remove(plain); err != nil {
 		return nil, "", errors.Join(err, out.Close())
 	}
 	descriptor := func(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
-	// ulimit bounds the file that comes of it, in blocks of 512 bytes.
+	// ulimit bounds the output, in blocks of 512 bytes.
 	script := fmt.Sprintf(`ulimit -f %d; exec %s -dc <"$1" >"$2"`, d.limits.bytes/512, kind)
 	r, err := d.host.Commands.Run(ctx, host.Command{Path: "sh", Args: []string{"-c", script, "sh", descriptor(f), descriptor(out)}, Timeout: d.limits.time})
 	if err != nil {
@@ -119,7 +118,7 @@ func (d *download) archive(ctx context.Context, dir *os.Root, base, part string)
 	return out, "tar", nil
 }
 
-// swap puts fresh in the target's place, and what was there in fresh's.
+// swap atomically exchanges fresh and base, or renames fresh if base does not exist.
 func swap(dir *os.Root, fresh, base string) error {
 	_, err := dir.Lstat(base)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -17,7 +17,7 @@ import (
 
 // disk is a whole block device.
 type disk struct {
-	// name is the kernel's, as vdb. It may be another disk's after a boot.
+	// name is the kernel's name, such as vdb, which may change at boot.
 	name, serial string
 	// number is the disk's position in hardware.disks if the server identified it, or 0.
 	number int
@@ -29,11 +29,11 @@ type mount struct {
 	device, target, kind, source string
 }
 
-// mounts returns what the system has mounted, in order. The agent itself may see less.
+// mounts returns the mounts of PID 1 in order, since the agent's namespace may have fewer.
 func mounts(h *host.Host) ([]mount, error) {
 	b, err := h.ReadFile("/proc/1/mountinfo")
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read what is mounted: %w", err)
+		return nil, errs.New(errs.Internal, "cannot list the mounts: %w", err)
 	}
 	return parseMounts(string(b)), nil
 }
@@ -50,13 +50,13 @@ func parseMounts(info string) []mount {
 	return list
 }
 
-// virtual begin the names of block devices that are no disks, or that others make of disks.
+// virtual lists the name prefixes of block devices that are not physical disks.
 var virtual = []string{"loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd", "drbd", "bcache", "mtdblock", "rbd"}
 
-// system are the mounts whose disks are the system's own.
+// system lists the mount points that make a disk a system disk.
 var system = []string{"/", "/boot", "/boot/efi", "/efi", "/usr", "/var"}
 
-// disks returns the disks beside the system's own, in their order.
+// disks returns the non-system disks, sorted.
 func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, error)) ([]disk, error) {
 	root, err := h.Open()
 	if err != nil {
@@ -65,7 +65,7 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 	defer root.Close()
 	entries, err := fs.ReadDir(root.FS(), "sys/block")
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read which disks there are: %w", err)
+		return nil, errs.New(errs.Internal, "cannot list the disks: %w", err)
 	}
 	var list []disk
 	var names []string
@@ -83,7 +83,7 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 		}
 		names = append(names, name)
 	}
-	numbers := given(root, names, identify)
+	numbers := attachedNumbers(root, names, identify)
 	for _, name := range names {
 		list = append(list, disk{name, serialOf(root, name), numbers[name]})
 	}
@@ -91,7 +91,7 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 	return list, nil
 }
 
-// serialOf returns a disk's serial number, or "". Virtio has it in another place than others.
+// serialOf returns a disk's serial number, or "". Virtio stores it in a different file than other drivers.
 func serialOf(root *os.Root, name string) string {
 	if s := attribute(root, name, "serial"); s != "" {
 		return s
@@ -115,8 +115,8 @@ func number(root *os.Root, name, file string) int64 {
 	return n
 }
 
-// sortDisks puts disks in the order of the numbers that their serials end with, where those differ in nothing else and are
-// all different; else in the order of their names, of which a shorter one comes first, as in sdz and sdaa.
+// sortDisks sorts by the numeric suffix of the serials if they share a prefix and are unique. Otherwise it sorts by name, shorter names
+// first (sdz before sdaa).
 func sortDisks(list []disk) {
 	numbers := make(map[string]int)
 	prefixes, seen := make(map[string]bool), make(map[int]bool)
@@ -151,15 +151,15 @@ func systemDisks(h *host.Host, mounted []mount) (map[string]bool, error) {
 		}
 		name := deviceName(root, m.device)
 		if name == "" && strings.HasPrefix(m.source, "/dev/") {
-			// A file system with several devices, as btrfs, has no number of its own.
+			// A multi-device file system such as btrfs has no block device number.
 			name = path.Base(m.source)
 		}
-		below(root, name, set, 0)
+		addUnderlyingDisks(root, name, set, 0)
 	}
 	return set, nil
 }
 
-// deviceName returns the kernel's name of a number of a block device, or "".
+// deviceName returns the kernel's name for a MAJOR:MINOR number, or "".
 func deviceName(root *os.Root, device string) string {
 	target, err := root.Readlink("sys/dev/block/" + device)
 	if err != nil {
@@ -168,11 +168,11 @@ func deviceName(root *os.Root, device string) string {
 	return path.Base(target)
 }
 
-// maxDepth bounds how deep devices are made of others.
+// maxDepth bounds the nesting of devices and of symbolic links.
 const maxDepth = 8
 
-// below adds the whole disks that a block device is made of.
-func below(root *os.Root, name string, set map[string]bool, depth int) {
+// addUnderlyingDisks adds the whole disks that a block device is made of.
+func addUnderlyingDisks(root *os.Root, name string, set map[string]bool, depth int) {
 	if name == "" || depth > maxDepth {
 		return
 	}
@@ -183,11 +183,11 @@ func below(root *os.Root, name string, set map[string]bool, depth int) {
 		return
 	}
 	for _, s := range slaves {
-		below(root, s.Name(), set, depth+1)
+		addUnderlyingDisks(root, s.Name(), set, depth+1)
 	}
 }
 
-// wholeOf returns the disk that a partition is on; a disk is its own. In /sys a partition's directory is within its disk's.
+// wholeOf returns a partition's disk, which is its parent directory in /sys. For a disk it returns name.
 func wholeOf(root *os.Root, name string) string {
 	target, err := root.Readlink("sys/class/block/" + name)
 	if err != nil {

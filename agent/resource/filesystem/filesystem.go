@@ -31,7 +31,7 @@ const (
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	pool := starts.Of(s, h)
-	made, mounts := &records{host: h}, &left{host: h, pool: pool, wanted: make(map[string]bool)}
+	made, mounts := &records{host: h}, &unlisted{host: h, pool: pool, wanted: make(map[string]bool)}
 	for _, want := range s.Pool.GetFilesystems() {
 		if sharedkernel.Of(s) {
 			list = append(list, sharedkernel.Refused("filesystem/"+want.Path, "file system "+want.Path))
@@ -56,7 +56,7 @@ type filesystem struct {
 	host *host.Host
 	want *agentv1.Filesystem
 	pool *starts.Pool
-	// all are those of the pool.
+	// all lists the pool's file systems.
 	all     []*agentv1.Filesystem
 	records *records
 	// kind is the file system type. The label marks the file system as ours.
@@ -70,7 +70,7 @@ type filesystem struct {
 // Name implements converge.Resource.
 func (f *filesystem) Name() string { return "filesystem/" + f.want.Path }
 
-// After implements converge.Ordered: packages bring mkfs; what is mounted within another comes after that.
+// After implements converge.Ordered: packages provide mkfs, and nested mounts follow their parents.
 func (f *filesystem) After() []string { return append([]string{"package", "module"}, f.after...) }
 
 // Triggers implements converge.Triggered.
@@ -90,7 +90,7 @@ func (f *filesystem) unitFile(uuid string) conffile.File {
 	}
 	head := unitHead
 	if f.kind != "vfat" {
-		// A disk that was kept may have grown on its way to this machine (systemd-growfs(8)).
+		// A kept disk may have been enlarged (systemd-growfs(8)).
 		head += "Wants=systemd-growfs@" + strings.TrimSuffix(f.unit, ".mount") + ".service\n"
 	}
 	return conffile.File{Path: unitDir + f.unit, Content: []byte(head + "\n[Mount]\n" +
@@ -179,8 +179,8 @@ func (f *filesystem) Apply(ctx context.Context) error {
 	return nil
 }
 
-// taken is an error where fstab mounts something at the path: systemd would have two of one unit.
-func (f *filesystem) taken() error {
+// checkFstab returns an error if fstab has an entry for the path, which would define the same unit.
+func (f *filesystem) checkFstab() error {
 	if !conffile.Exists(f.host, fstabPath) {
 		return nil
 	}
@@ -190,7 +190,7 @@ func (f *filesystem) taken() error {
 	}
 	for _, e := range fstab.Parse(string(b)) {
 		if e.Target == f.want.Path {
-			return errs.New(errs.Conflict, "cannot mount at %s: %s has a line for it, of %s", f.want.Path, fstabPath, e.Source).
+			return errs.New(errs.Conflict, "cannot mount at %s: %s already mounts %s there", f.want.Path, fstabPath, e.Source).
 				WithHint("remove the line on the machine, or mount elsewhere")
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
 
-// Interrupts implements converge.Interrupting. What fell off is mounted again at once, and so is what covers nothing.
+// Interrupts implements converge.Interrupting. Restoring a lost mount or mounting on an empty directory interrupts nothing.
 func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 	p, err := f.plan()
 	if err != nil || p.missing != "" {
@@ -29,7 +29,7 @@ func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 	return f.pool.Under(ctx, "mount over what is in "+f.want.Path, "the file system is new")
 }
 
-// covers reports whether there is something in the directory that is mounted at.
+// covers reports whether mounting would hide existing files.
 func (f *filesystem) covers() (bool, error) {
 	files, err := conffile.List(f.host, f.want.Path, "*")
 	if err != nil || len(files) > 0 {
@@ -40,7 +40,7 @@ func (f *filesystem) covers() (bool, error) {
 }
 
 // Interrupts implements converge.Interrupting.
-func (l *left) Interrupts(ctx context.Context) (string, error) {
+func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	units, err := l.find()
 	if err != nil {
 		return "", err

@@ -16,16 +16,16 @@ import (
 const (
 	// mkfsTimeout bounds mkfs: large disks on slow storage take minutes.
 	mkfsTimeout = 15 * time.Minute
-	// tableTimeout bounds what has the kernel read a partition table.
+	// tableTimeout bounds sfdisk.
 	tableTimeout = time.Minute
-	// nodeTimeout bounds the wait for a partition's device file; nodeEvery is between two looks.
+	// nodeTimeout bounds the wait for a partition's device file; nodeEvery is the polling interval.
 	nodeTimeout = 15 * time.Second
 	nodeEvery   = 100 * time.Millisecond
 	// linuxData is the type of a partition with a Linux file system (discoverable partitions specification).
 	linuxData = "0FC63DAF-8483-4772-8E79-3D69D8477DE4"
 )
 
-// make makes the file system, and the partition table where one is wanted. That it begins is noted first.
+// make creates the file system, and a partition table if requested. It records the UUID before writing to the disk.
 func (f *filesystem) make(ctx context.Context, p *plan) error {
 	if p.uuid == "" {
 		p.uuid = newUUID(f.kind)
@@ -79,7 +79,7 @@ func newUUID(kind string) string {
 	return x[:8] + "-" + x[8:12] + "-" + x[12:16] + "-" + x[16:20] + "-" + x[20:]
 }
 
-// partition makes a partition table with one partition over all of the disk, and waits for the partition's device.
+// partition creates one partition that spans the disk, and waits for its device file.
 func (f *filesystem) partition(ctx context.Context, p *plan) error {
 	_, err := command.Run(ctx, f.host, host.Command{
 		Path: "sfdisk", Args: []string{"--quiet", "--label", "gpt", "/dev/" + p.device}, Stdin: strings.NewReader("type=" + linuxData + "\n"), Timeout: tableTimeout,

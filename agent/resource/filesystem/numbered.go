@@ -8,11 +8,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// numbered returns the kernel's name of the disk with a number, or "" where it is not there.
-//
-// The kernel may name disks in another order at each boot, and a disk that was kept comes to another machine. So a disk with the file
-// system that was made for a wanted one, or one of its type and label, is that file system's disk. Then counts what number the server gave
-// a disk. The other numbers are the other disks, in order.
+// numbered returns the kernel's name for a disk number, or "" if the disk is missing. Names can change at boot and kept disks move
+// between machines, so it follows the rules in the package comment.
 func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[string]record, number uint32) string {
 	last := len(list)
 	for _, d := range list {
@@ -30,7 +27,7 @@ func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[
 	}
 	for _, want := range wanted {
 		if want.GetDisk() > 0 {
-			place(int(want.GetDisk()), carrier(h, list, want, made[want.GetPath()]))
+			place(int(want.GetDisk()), diskHolding(h, list, want, made[want.GetPath()]))
 		}
 	}
 	for _, d := range list {
@@ -46,9 +43,8 @@ func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[
 	return names[number]
 }
 
-// carrier returns the disk that has the file system that was made for a wanted one, or the only one that has one of its type and label;
-// else "".
-func carrier(h *host.Host, list []disk, want *agentv1.Filesystem, made record) (name string) {
+// diskHolding returns the disk with the recorded UUID, or else the only one with the desired type and label, or "".
+func diskHolding(h *host.Host, list []disk, want *agentv1.Filesystem, made record) (name string) {
 	several := false
 	for _, d := range list {
 		device := d.name
@@ -59,7 +55,7 @@ func carrier(h *host.Host, list []disk, want *agentv1.Filesystem, made record) (
 			}
 			device = parts[0]
 		}
-		on := glance(h, device)
+		on := probeHeader(h, device)
 		if made.Made && on.UUID != "" && on.UUID == made.UUID {
 			return d.name
 		}
@@ -74,8 +70,8 @@ func carrier(h *host.Host, list []disk, want *agentv1.Filesystem, made record) (
 	return name
 }
 
-// glance reads as much of a device as the types need that we make. What cannot be read is nothing: who uses the disk looks again.
-func glance(h *host.Host, name string) found {
+// probeHeader identifies ext4, xfs and vfat from a device's first block. It ignores errors, because the disk is probed fully before use.
+func probeHeader(h *host.Host, name string) found {
 	root, err := h.Open()
 	if err != nil {
 		return found{}

@@ -12,11 +12,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxLabel is what the type with the shortest labels has: vfat.
+// maxLabel is the limit of vfat, which has the shortest labels.
 const maxLabel = 11
 
-// label is the manifest's, or one made of the path: as much of its end as there is room for, and, where that is not all, a
-// hash of the whole.
+// label returns the manifest's label or derives one from the path. A long path is shortened to its end plus a hash.
 func label(want *agentv1.Filesystem) string {
 	if want.Label != "" {
 		return want.Label
@@ -37,7 +36,7 @@ func label(want *agentv1.Filesystem) string {
 	return fmt.Sprintf("%s-%04x", strings.TrimLeft(l[len(l)-(maxLabel-5):], "-"), sum.Sum32()&0xffff)
 }
 
-// labelFor is label as the type has it.
+// labelFor returns the label as stored on disk, which for vfat is in upper case.
 func labelFor(want *agentv1.Filesystem) string {
 	if want.Type == "vfat" {
 		return strings.ToUpper(label(want))
@@ -57,7 +56,7 @@ type plan struct {
 	mounted         bool
 }
 
-// plan looks at the disk, and refuses whatever is not ours. It changes nothing.
+// plan inspects the disk without changing it. Foreign content is an error.
 func (f *filesystem) plan() (*plan, error) {
 	mounted, err := mounts(f.host)
 	if err != nil {
@@ -88,15 +87,15 @@ func (f *filesystem) plan() (*plan, error) {
 			return nil, err
 		}
 		defer root.Close()
-		// What is mounted needs no look at its disk.
+		// A mounted file system that matches its record needs no probe.
 		if wholeOf(root, deviceName(root, at.device)) != wholeOf(root, name) {
 			return nil, errs.New(errs.Conflict, "cannot mount at %s: %s is mounted there", f.want.Path, at.source).WithHint("unmount it on the machine, or mount elsewhere")
 		}
-		if rec.Made && rec.of(identity) && at.kind == f.kind {
+		if rec.Made && rec.describes(identity) && at.kind == f.kind {
 			return &plan{device: name, identity: identity, uuid: rec.UUID, mounted: true}, nil
 		}
 	}
-	if err := f.taken(); err != nil {
+	if err := f.checkFstab(); err != nil {
 		return nil, err
 	}
 	p, err := f.inspect(name, identity, rec)
@@ -106,7 +105,7 @@ func (f *filesystem) plan() (*plan, error) {
 	return p, err
 }
 
-// mountedAt returns what is mounted at the path: of several the last counts.
+// mountedAt returns the topmost mount at the path, or nil.
 func (f *filesystem) mountedAt(mounted []mount) *mount {
 	for _, m := range slices.Backward(mounted) {
 		if m.target == f.want.Path && m.kind != "autofs" {
@@ -116,7 +115,7 @@ func (f *filesystem) mountedAt(mounted []mount) *mount {
 	return nil
 }
 
-// disk returns the kernel's name of the disk, or "" where it is not there. The system's own are refused.
+// disk returns the disk's kernel name, or "" if it is missing. A system disk is an error.
 func (f *filesystem) disk(mounted []mount) (string, error) {
 	system, err := systemDisks(f.host, mounted)
 	if err != nil {
@@ -164,7 +163,7 @@ func (f *filesystem) identity(name string) (string, error) {
 // inspect decides what to do with a disk from what is on it.
 func (f *filesystem) inspect(name, identity string, rec record) (*plan, error) {
 	p := &plan{device: name, identity: identity}
-	begun := rec.of(identity) && rec.UUID != "" && !rec.Made
+	begun := rec.describes(identity) && rec.UUID != "" && !rec.Made
 	if begun {
 		p.uuid = rec.UUID
 	}

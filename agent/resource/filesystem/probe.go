@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// edge is how much at the beginning and the end of a device must be empty for it to count as unused: it covers where
-	// every signature of wipefs(8) is that can be alone on a device.
+	// edge is how many bytes at each end of a device must be zero for it to count as blank. That covers every wipefs(8) signature that
+	// can occur alone.
 	edge = 1 << 20
-	// minDevice is the smallest device that is looked at.
+	// minDevice is the smallest supported device size.
 	minDevice = 2 * edge
 )
 
 // found is what is on a device.
 type found struct {
-	// Type is as mount(8) names it, or what else it is, as "partition table"; "data" is anything unknown; empty is nothing.
+	// Type is a mount(8) type or a description such as "partition table". It is "data" for unknown content, and empty if blank.
 	Type string
 	// UUID and Label are set for the types that we make.
 	UUID, Label string
@@ -33,10 +33,10 @@ func (f found) String() string {
 	return fmt.Sprintf("%s with label %q and UUID %s", f.Type, f.Label, f.UUID)
 }
 
-// probe looks at a device of a size in octets.
+// probe identifies the content of a device of size bytes.
 func probe(r io.ReaderAt, size int64) (found, error) {
 	if size < minDevice {
-		return found{}, fmt.Errorf("a device of %d octets is too small", size)
+		return found{}, fmt.Errorf("a device of %d bytes is too small", size)
 	}
 	head, tail := make([]byte, edge), make([]byte, edge)
 	for at, b := range map[int64][]byte{0: head, size - edge: tail} {
@@ -47,7 +47,7 @@ func probe(r io.ReaderAt, size int64) (found, error) {
 	if f := identify(head); f.Type != "" {
 		return f, nil
 	}
-	// A backup of a partition table, and arrays of disks, are at the end.
+	// The backup GPT and some RAID metadata are at the end.
 	if bytes.Contains(tail, []byte("EFI PART")) {
 		return found{Type: "partition table"}, nil
 	}
@@ -120,7 +120,7 @@ func uuid(b []byte) string {
 	return x[:8] + "-" + x[8:12] + "-" + x[12:16] + "-" + x[16:20] + "-" + x[20:]
 }
 
-// serial is the number of a FAT volume, as blkid(8) has it.
+// serial formats a FAT volume ID as blkid(8) does.
 func serial(b []byte) string {
 	n := binary.LittleEndian.Uint32(b)
 	return fmt.Sprintf("%04X-%04X", n>>16, n&0xffff)

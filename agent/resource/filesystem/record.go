@@ -11,10 +11,10 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// recordPath holds, by path, the file systems that we made or began to make.
+// recordPath stores a record for each mount point.
 const recordPath = conffile.StateDir + "/filesystems.json"
 
-// record is what is remembered of a file system.
+// record describes a file system that the agent created, began to create or adopted.
 type record struct {
 	// Disk identifies the disk: serial and size, or the kernel's name and size where it has no serial.
 	Disk string `json:"disk"`
@@ -23,8 +23,8 @@ type record struct {
 	Made bool `json:"made"`
 }
 
-// of reports whether the record is of a disk. Earlier releases put the kernel's name before the serial.
-func (r record) of(identity string) bool {
+// describes reports whether the record describes a disk. Earlier releases put the kernel's name before the serial.
+func (r record) describes(identity string) bool {
 	return r.Disk == identity || strings.HasSuffix(r.Disk, " "+identity)
 }
 

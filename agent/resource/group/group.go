@@ -15,17 +15,17 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// timeout bounds groupadd and its like; they wait for the databases' locks.
+// timeout bounds groupadd and groupdel, which wait for locks.
 const timeout = 30 * time.Second
 
-// New returns one resource for each group of the pool, and one for those that it has no more.
+// New returns a resource for each listed group, and one that removes unlisted groups.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	db := accounts.NewReader(h)
 	for _, g := range s.Pool.GetGroups() {
 		r := &group{host: h, accounts: db, want: g, after: []string{"package"}}
 		if g.Absent {
-			// Accounts that go with it may have it as their first group.
+			// Remove accounts first, since this may be their primary group.
 			for _, u := range s.Pool.GetUsers() {
 				if u.Absent {
 					r.after = append(r.after, "user/"+u.Name)
@@ -34,7 +34,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		}
 		list = append(list, r)
 	}
-	return append(list, newLeft(group{host: h, accounts: db}, s.Pool))
+	return append(list, newUnlisted(group{host: h, accounts: db}, s.Pool))
 }
 
 type group struct {

@@ -70,7 +70,7 @@ func (r *hostname) Apply(context.Context) error {
 	return r.setKernelName()
 }
 
-// setKernelName writes the kernel's name. In a container /proc/sys may be read-only while the call is allowed.
+// setKernelName sets the running host name. A container may allow sethostname(2) even if /proc/sys is read-only.
 func (r *hostname) setKernelName() error {
 	root, err := r.host.Open()
 	if err != nil {
@@ -99,7 +99,7 @@ func (r *table) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	// What is wanted depends on what is there, so that nothing can be remembered between checks; the file is small.
+	// The desired content depends on the current content, so the comparison cannot be cached.
 	text, err := conffile.Check(r.host, f, &conffile.Seen{})
 	return converge.Diff{Text: text}, err
 }
@@ -140,8 +140,8 @@ var standard = []string{
 	"ip6-allnodes", "ip6-allrouters", "ip6-allhosts",
 }
 
-// foreign returns the lines that are not ours: all below the marker, or, in a file that never was ours, all that map names
-// that no distribution writes. Lines with the machine's own names or address or Debian's 127.0.1.1 are never among them.
+// foreign returns the lines to preserve: those below the marker or, without a marker, those with non-standard names. It drops lines with
+// the machine's own names or address, or with 127.0.1.1.
 func foreign(now, address, fqdn, name string) []string {
 	_, below, ours := strings.Cut(now, marker+"\n")
 	if !ours {

@@ -2,7 +2,7 @@ package hosts
 
 import "github.com/provisionr/provisionr/agent/converge"
 
-// Triggers implements converge.Triggered. A change of the kernel's name alone has no event of inotify(7): the full check finds it.
+// Triggers implements converge.Triggered. The kernel's host name raises no inotify event, so the full check covers it.
 func (r *hostname) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: r.file.Path}}
 }

@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	// archiveMagic begins a locale archive; its head and the places in it are those of locarchive.h of the GNU C library:
-	// words of 32 bits in the machine's byte order, of which the sixth and seventh say where the names are.
+	// The header of a locale archive (glibc's locarchive.h) consists of native-endian 32-bit words. The sixth and seventh are the offset
+	// and size of the name table.
 	archiveMagic = 0xde020109
 	headSize     = 14 * 4
 	offsetAt     = 5 * 4
 	usedAt       = 6 * 4
-	// maxNames bounds the names: those of all locales that there are take some 15 KiB.
+	// maxNames bounds the name table. All existing locales need about 15 KiB.
 	maxNames = 1 << 20
 )
 
-// archived reports whether a locale archive has a locale of the name. What is no archive has none.
+// archived reports whether a locale archive contains the name. An invalid archive counts as empty.
 func archived(r io.ReaderAt, name string) (bool, error) {
 	head := make([]byte, headSize)
 	if n, err := r.ReadAt(head, 0); err != nil && (err != io.EOF || n < headSize) {

@@ -31,11 +31,11 @@ const (
 	genTimeout = 10 * time.Minute
 )
 
-// New returns the resource for the locale, or what gives the machine back its own.
+// New returns a resource that sets the locale or restores the original.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	name := s.Pool.GetLocale()
 	if name == "" {
-		return []converge.Resource{&left{h}}
+		return []converge.Resource{&unlisted{h}}
 	}
 	return []converge.Resource{&locale{host: h, name: name, distribution: s.Machine.GetOs().GetDistribution()}}
 }
@@ -48,7 +48,7 @@ type locale struct {
 // Name implements converge.Resource.
 func (r *locale) Name() string { return "locale/" + r.name }
 
-// After implements converge.Ordered: a package brings what locales are made of.
+// After implements converge.Ordered: a package provides the locale sources.
 func (r *locale) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
@@ -64,10 +64,10 @@ func (r *locale) path() string {
 	return systemdPath
 }
 
-// file is the file there with our LANG.
+// file returns the desired locale file.
 func (r *locale) file() (conffile.File, error) { return edited(r.host, r.path(), "LANG="+r.name+"\n") }
 
-// edited is a file with other lines for LANG. What else it sets, as LC_TIME, stays.
+// edited returns the file with its LANG lines replaced. Other settings, such as LC_TIME, are kept.
 func edited(h *host.Host, path, lang string) (conffile.File, error) {
 	now, err := conffile.Read(h, path, maxGen)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -94,7 +94,7 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: text}, err
 }
 
-// Apply implements converge.Resource. The locale is there before anything uses it.
+// Apply implements converge.Resource. It generates the locale before selecting it.
 func (r *locale) Apply(ctx context.Context) error {
 	there, err := r.exists()
 	if err != nil {
@@ -115,9 +115,8 @@ func (r *locale) Apply(ctx context.Context) error {
 	return conffile.Apply(r.host, &f)
 }
 
-// normal returns a locale's name as the C library keeps it: the character set in small letters without punctuation
-// (_nl_normalize_codeset), as de_DE.utf8.
-func normal(name string) string {
+// normalize normalizes a locale's character set as glibc's _nl_normalize_codeset does: de_DE.UTF-8 becomes de_DE.utf8.
+func normalize(name string) string {
 	head, modifier, modified := strings.Cut(name, "@")
 	head, codeset, has := strings.Cut(head, ".")
 	if has {
@@ -138,7 +137,7 @@ func normal(name string) string {
 }
 
 func (r *locale) exists() (bool, error) {
-	name := normal(r.name)
+	name := normalize(r.name)
 	if name == "C" || name == "POSIX" || name == "C.utf8" {
 		return true, nil
 	}
@@ -170,7 +169,7 @@ func (r *locale) generate(ctx context.Context) error {
 	if err != nil {
 		language, _, _ := strings.Cut(r.name, "_")
 		return errs.New(errs.NotFound, "cannot generate locale %s: %w", r.name, err).
-			WithHint("list the package that brings it under packages: locales on Debian and Ubuntu, glibc-langpack-%s on Fedora", language)
+			WithHint("list the package that provides it under packages: locales on Debian and Ubuntu, glibc-langpack-%s on Fedora", language)
 	}
 	line := entry(supported, r.name)
 	if line == "" {
@@ -193,8 +192,8 @@ func (r *locale) generate(ctx context.Context) error {
 	return err
 }
 
-// entry returns the line of a list of supported locales, as "de_DE.UTF-8 UTF-8", that is for a locale, or "". A locale that the list
-// names without its character set, as "sr_RS@latin UTF-8", is made under both names.
+// entry returns a locale's line in SUPPORTED, such as "de_DE.UTF-8 UTF-8", or "". An entry such as "sr_RS@latin UTF-8" matches the name
+// with or without its character set.
 func entry(supported []byte, name string) string {
 	for line := range strings.Lines(string(supported)) {
 		f := strings.Fields(line)
@@ -208,7 +207,7 @@ func entry(supported []byte, name string) string {
 				whole += "@" + modifier
 			}
 		}
-		if normal(f[0]) == normal(name) || normal(whole) == normal(name) {
+		if normalize(f[0]) == normalize(name) || normalize(whole) == normalize(name) {
 			return f[0] + " " + f[1]
 		}
 	}

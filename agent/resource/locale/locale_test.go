@@ -41,9 +41,9 @@ func newMachine(t *testing.T) *machine {
 		var names []string
 		for line := range strings.Lines(m.read("etc/locale.gen")) {
 			if f := strings.Fields(line); !strings.HasPrefix(line, "#") {
-				names = append(names, normal(f[0]))
+				names = append(names, normalize(f[0]))
 				if head, modifier, ok := strings.Cut(f[0], "@"); ok {
-					names = append(names, normal(head+"."+f[1]+"@"+modifier)) // as localedef does
+					names = append(names, normalize(head+"."+f[1]+"@"+modifier)) // as localedef does
 				}
 			}
 		}

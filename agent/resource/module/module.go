@@ -53,7 +53,7 @@ func newModule(m *agentv1.KernelModule, h *host.Host) *module {
 	probe := conffile.File{Path: probeDir + "/" + prefix + m.Name + ".conf"}
 	switch {
 	case m.Absent:
-		// The first keeps it from being loaded for a device that it serves, the second from being loaded by name.
+		// "blacklist" prevents loading for a device, and "install" prevents loading by name.
 		probe.Content = []byte("blacklist " + m.Name + "\ninstall " + m.Name + " /bin/false\n")
 	case strings.TrimSpace(m.Options) != "":
 		probe.Content = []byte("options " + m.Name + " " + strings.TrimSpace(m.Options) + "\n")
@@ -135,17 +135,17 @@ func (m *module) Apply(ctx context.Context) error {
 	return nil
 }
 
-// loading is what the kernel says of a module.
-type loading int
+// moduleState is a module's state in the kernel.
+type moduleState int
 
 const (
-	unloaded loading = iota
+	unloaded moduleState = iota
 	idle
-	// inUse also stands for what is built in: it cannot be unloaded.
+	// inUse includes built-in modules, which cannot be unloaded either.
 	inUse
 )
 
-func (m *module) state() (loading, error) {
+func (m *module) state() (moduleState, error) {
 	modules, err := conffile.Read(m.host, "/proc/modules", maxFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, errs.New(errs.Internal, "cannot read which modules are loaded: %w", err)
@@ -157,14 +157,14 @@ func (m *module) state() (loading, error) {
 	if err == nil && builtIn(builtin, m.want.Name) {
 		return inUse, nil
 	}
-	// Not every image has the list; a module with parameters shows itself here, loaded or built in.
+	// Some images lack modules.builtin. A built-in module with parameters also appears here.
 	if conffile.Exists(m.host, "/sys/module/"+underscored(m.want.Name)) {
 		return inUse, nil
 	}
 	return unloaded, nil
 }
 
-// release is that of the running kernel, as uname -r has it.
+// release returns the running kernel's release, like uname -r.
 func (m *module) release() string {
 	b, err := conffile.Read(m.host, "/proc/sys/kernel/osrelease", 256)
 	if err != nil {
@@ -174,7 +174,7 @@ func (m *module) release() string {
 }
 
 // find looks a module up in /proc/modules (proc_modules(5)): name, size, count of users, users, state, address.
-func find(modules []byte, name string) loading {
+func find(modules []byte, name string) moduleState {
 	name = underscored(name)
 	for line := range strings.Lines(string(modules)) {
 		f := strings.Fields(line)
@@ -189,7 +189,7 @@ func find(modules []byte, name string) loading {
 	return unloaded
 }
 
-// builtIn looks a module up in modules.builtin: a line for each as kernel/fs/ext4/ext4.ko.
+// builtIn looks a module up in modules.builtin, whose lines look like kernel/fs/ext4/ext4.ko.
 func builtIn(list []byte, name string) bool {
 	name = underscored(name)
 	for line := range strings.Lines(string(list)) {

@@ -16,7 +16,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// config is what an interface has, or shall have, from us.
+// config holds the interface settings that the agent manages.
 type config struct {
 	// MTU 0 leaves it as it is.
 	MTU       int            `json:"mtu,omitempty"`
@@ -32,7 +32,6 @@ type route struct {
 
 func (c config) empty() bool { return c.MTU == 0 && len(c.Addresses) == 0 && len(c.Routes) == 0 }
 
-// parse takes the desired state's strings once.
 func parse(n *agentv1.Networking) (config, error) {
 	c := config{MTU: int(n.GetMtu())}
 	for _, text := range n.GetAddresses() {
@@ -57,8 +56,8 @@ func (r route) on(link int) rtnl.Route {
 	return rtnl.Route{To: r.To, Via: r.Via, Link: link, Metric: r.Metric}
 }
 
-// words are the route in the language of ip-route(8).
-func (r route) words(link string) []string {
+// ipArgs returns the route as arguments of ip-route(8).
+func (r route) ipArgs(link string) []string {
 	w := []string{r.To.String(), "via", r.Via.String(), "dev", link}
 	if r.Metric > 0 {
 		w = append(w, "metric", fmt.Sprint(r.Metric))
@@ -66,12 +65,12 @@ func (r route) words(link string) []string {
 	return w
 }
 
-// note is what was added to an interface, kept on disk.
+// note records the agent's additions to an interface.
 type note struct {
 	Link string `json:"link"`
-	// File that was written for its manager.
+	// File is the configuration written for the network manager.
 	File string `json:"file,omitempty"`
-	// OldMTU is what the interface had before ours.
+	// OldMTU is the original MTU.
 	OldMTU int `json:"old_mtu,omitempty"`
 	config
 }
@@ -91,7 +90,7 @@ func readNote(h *host.Host) (note, error) {
 		return n, err
 	}
 	if err := json.Unmarshal(content, &n); err != nil {
-		return note{}, errs.New(errs.Internal, "cannot read %s: %w", notePath, err).WithHint("remove it: what was added before is then left as it is")
+		return note{}, errs.New(errs.Internal, "cannot read %s: %w", notePath, err).WithHint("remove the file; earlier additions to the interface then stay in place")
 	}
 	return n, nil
 }
@@ -107,14 +106,14 @@ func writeNote(h *host.Host, n note) error {
 	return conffile.Apply(h, &conffile.File{Path: notePath, Content: append(content, '\n'), Mode: 0o600})
 }
 
-// live is what an interface has now.
+// live is an interface's current state.
 type live struct {
 	link      rtnl.Link
 	addresses []netip.Prefix
 	routes    []rtnl.Route
 }
 
-// change is what has to be done to an interface.
+// change lists the required operations on an interface.
 type change struct {
 	// mtu 0 changes nothing.
 	mtu                        int
@@ -122,7 +121,7 @@ type change struct {
 	newRoutes, oldRoutes       []route
 }
 
-// diff decides what makes an interface as desired. What was noted and is not desired any more goes; what is neither stays.
+// diff computes the required change. It removes only what the note records as the agent's.
 func diff(now live, want config, before note) change {
 	var c change
 	mtu := want.MTU
@@ -168,10 +167,10 @@ func (c change) text(now live) string {
 		lines = append(lines, "+address "+a.String())
 	}
 	for _, r := range c.oldRoutes {
-		lines = append(lines, "-route "+strings.Join(r.words(now.link.Name), " "))
+		lines = append(lines, "-route "+strings.Join(r.ipArgs(now.link.Name), " "))
 	}
 	for _, r := range c.newRoutes {
-		lines = append(lines, "+route "+strings.Join(r.words(now.link.Name), " "))
+		lines = append(lines, "+route "+strings.Join(r.ipArgs(now.link.Name), " "))
 	}
 	if len(lines) == 0 {
 		return ""
@@ -179,12 +178,12 @@ func (c change) text(now live) string {
 	return "interface " + now.link.Name + ":\n" + strings.Join(lines, "\n")
 }
 
-// undo returns the commands that take a change back, in the opposite order.
+// undo returns the commands that revert the change.
 func (c change) undo(now live) [][]string {
 	var all [][]string
 	name := now.link.Name
 	for _, r := range c.newRoutes {
-		all = append(all, append([]string{"ip", "route", "del"}, r.words(name)...))
+		all = append(all, append([]string{"ip", "route", "del"}, r.ipArgs(name)...))
 	}
 	for _, a := range c.newAddresses {
 		all = append(all, []string{"ip", "address", "del", a.String(), "dev", name})
@@ -196,12 +195,12 @@ func (c change) undo(now live) [][]string {
 		all = append(all, []string{"ip", "address", "replace", a.String(), "dev", name})
 	}
 	for _, r := range c.oldRoutes {
-		all = append(all, append([]string{"ip", "route", "replace"}, r.words(name)...))
+		all = append(all, append([]string{"ip", "route", "replace"}, r.ipArgs(name)...))
 	}
 	return all
 }
 
-// apply makes the change. Routes that go, go first; those that come, come last, when their routers are reachable.
+// apply makes the change. It deletes routes first, and adds routes last, when their gateways are reachable.
 func (c change) apply(conn *rtnl.Conn, link int) error {
 	for _, r := range c.oldRoutes {
 		if err := conn.DeleteRoute(r.on(link)); err != nil {

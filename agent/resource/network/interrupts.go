@@ -19,15 +19,15 @@ func (n *network) Interrupts(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_, lines, _ := strings.Cut(s.change.beyond(s.before).text(s.now), "\n")
+	_, lines, _ := strings.Cut(s.change.withoutRepairs(s.before).text(s.now), "\n")
 	if lines == "" {
 		return "", nil
 	}
 	return n.pool.Under(ctx, "change interface "+s.now.link.Name, strings.ReplaceAll(lines, "\n", ", "))
 }
 
-// beyond returns what of a change does more than put back what was there of us before, and was lost.
-func (c change) beyond(before note) change {
+// withoutRepairs returns the change without the parts that only repair drift.
+func (c change) withoutRepairs(before note) change {
 	if c.mtu == before.MTU {
 		c.mtu = 0
 	}

@@ -14,12 +14,12 @@ func TestWhatIsPutBackInterruptsNothing(t *testing.T) {
 	before := note{config: config{MTU: 1400, Addresses: []netip.Prefix{old}}}
 	lost := change{mtu: 1400, newAddresses: []netip.Prefix{old}}
 	compare := cmp.Options{cmp.AllowUnexported(change{}), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{})}
-	if diff := cmp.Diff(change{}, lost.beyond(before), compare); diff != "" {
+	if diff := cmp.Diff(change{}, lost.withoutRepairs(before), compare); diff != "" {
 		t.Error(diff)
 	}
 	next := change{mtu: 9000, newAddresses: []netip.Prefix{old, fresh}, oldAddresses: []netip.Prefix{old}}
 	want := change{mtu: 9000, newAddresses: []netip.Prefix{fresh}, oldAddresses: []netip.Prefix{old}}
-	if diff := cmp.Diff(want, next.beyond(before), compare); diff != "" {
+	if diff := cmp.Diff(want, next.withoutRepairs(before), compare); diff != "" {
 		t.Error(diff)
 	}
 }

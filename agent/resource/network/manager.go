@@ -8,32 +8,31 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// manager is what keeps the configuration of an interface.
+// manager is the program that configures an interface.
 type manager int
 
 const (
-	// none: nobody does; the agent brings back what is missing.
+	// none means unmanaged: the agent reapplies the settings itself.
 	none manager = iota
 	networkd
 	networkManager
 	ifupdown
 )
 
-// facts are what the manager depends on.
+// facts holds the inputs of detect.
 type facts struct {
 	name string
 	// networkd is the content of /run/systemd/netif/links/INDEX.
 	networkd string
 	// networkManager is the content of /run/NetworkManager/devices/INDEX.
 	networkManager string
-	// interfaces are /etc/network/interfaces and what is in interfaces.d, one after the other.
+	// interfaces is the concatenation of /etc/network/interfaces and interfaces.d.
 	interfaces string
 	// ifstate is the content of /run/network/ifstate or /run/network/ifstate.NAME.
 	ifstate string
 }
 
-// detect decides which manager an interface has, and for networkd, the name of the file that configures it. What is in force
-// now counts more than what is written for a boot.
+// detect returns an interface's manager and, for networkd, its .network file. Runtime state takes precedence over configuration.
 func detect(f facts) (manager, string) {
 	if file := value(f.networkd, "NETWORK_FILE"); file != "" && value(f.networkd, "ADMIN_STATE") != "unmanaged" {
 		return networkd, path.Base(file)
@@ -41,7 +40,7 @@ func detect(f facts) (manager, string) {
 	if value(f.networkManager, "managed") == "true" {
 		return networkManager, ""
 	}
-	if names(f.ifstate, f.name) || configured(f.interfaces, f.name) {
+	if inIfstate(f.ifstate, f.name) || configured(f.interfaces, f.name) {
 		return ifupdown, ""
 	}
 	return none, ""
@@ -57,8 +56,8 @@ func value(text, key string) string {
 	return ""
 }
 
-// names reports whether ifupdown's state has the interface, as eth0=eth0 or eth0.
-func names(state, name string) bool {
+// inIfstate reports whether ifupdown's state has the interface, as eth0=eth0 or eth0.
+func inIfstate(state, name string) bool {
 	for line := range strings.Lines(state) {
 		if physical, _, _ := strings.Cut(strings.TrimSpace(line), "="); physical == name {
 			return true
@@ -77,7 +76,7 @@ func configured(text, name string) bool {
 	return false
 }
 
-// file returns what makes a manager keep the configuration. None needs no file.
+// file returns the file that persists the configuration, or nil for an unmanaged interface.
 func (m manager) file(network, link string, c config) *conffile.File {
 	switch m {
 	case networkd:
@@ -115,7 +114,7 @@ func dropIn(c config) []byte {
 	return []byte(b.String())
 }
 
-// script is for managers that run one when an interface came up. Replacing what is there already is no error.
+// script renders an idempotent hook that runs when the interface comes up.
 func script(guard, link string, c config) []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "#!/bin/sh\n# Managed by provisionr-agent.\n%s\n", guard)
@@ -126,7 +125,7 @@ func script(guard, link string, c config) []byte {
 		fmt.Fprintf(&b, "ip address replace %s dev %s\n", a, link)
 	}
 	for _, r := range c.Routes {
-		fmt.Fprintf(&b, "ip route replace %s\n", strings.Join(r.words(link), " "))
+		fmt.Fprintf(&b, "ip route replace %s\n", strings.Join(r.ipArgs(link), " "))
 	}
 	b.WriteString("exit 0\n")
 	return []byte(b.String())

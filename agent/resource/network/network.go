@@ -21,7 +21,7 @@ import (
 // maxFact bounds what is read of a manager's file.
 const maxFact = 256 << 10
 
-// New returns the resource for the machine's own interface; none where nothing is asked of it and nothing was.
+// New returns the resource for the primary interface, if there are settings to apply or remove.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	want, err := parse(s.Pool.GetNetworking())
 	if err == nil && want.empty() && !conffile.Exists(h, notePath) {
@@ -36,7 +36,7 @@ type network struct {
 	address string
 	want    config
 	pool    *starts.Pool
-	// broken is why there is no config.
+	// broken is the error from parsing want.
 	broken error
 }
 
@@ -48,7 +48,7 @@ func (n *network) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnFile, Name: notePath}}
 }
 
-// situation is all that a change depends on.
+// situation holds the current state and the required change.
 type situation struct {
 	now    live
 	before note
@@ -56,7 +56,6 @@ type situation struct {
 	change change
 }
 
-// readSituation asks kernel and files.
 func (n *network) readSituation(c *rtnl.Conn) (*situation, error) {
 	if n.broken != nil {
 		return nil, n.broken
@@ -152,7 +151,7 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 	if s.stray() {
 		diffs = append(diffs, s.before.File+": exists, wanted absent")
 	}
-	if len(strings.Join(diffs, "")) == 0 && !s.noted(n.want) {
+	if len(strings.Join(diffs, "")) == 0 && !s.noteIsCurrent(n.want) {
 		diffs = append(diffs, "the additions to the interface are not recorded")
 	}
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
@@ -163,16 +162,16 @@ func (s *situation) stray() bool {
 	return s.before.File != "" && (s.file == nil || s.file.Path != s.before.File)
 }
 
-// noted reports whether the note is what it shall be after a change.
-func (s *situation) noted(want config) bool {
-	after := s.after(want)
+// noteIsCurrent reports whether the stored note is up to date.
+func (s *situation) noteIsCurrent(want config) bool {
+	after := s.noteAfter(want)
 	b := s.before
 	return b.Link == after.Link && b.File == after.File && b.OldMTU == after.OldMTU && b.MTU == after.MTU &&
 		slices.Equal(b.Addresses, after.Addresses) && slices.Equal(b.Routes, after.Routes)
 }
 
-// after is the note when the change was made. What was there before us is the provider's, and stays when the manifest forgets it.
-func (s *situation) after(want config) note {
+// noteAfter returns the note for the completed change. It omits pre-existing addresses and routes, so that they are never removed.
+func (s *situation) noteAfter(want config) note {
 	if want.empty() {
 		return note{}
 	}
@@ -185,7 +184,7 @@ func (s *situation) after(want config) note {
 			a.OldMTU = s.now.link.MTU
 		}
 	}
-	d := s.during(want)
+	d := s.noteDuring(want)
 	for _, x := range want.Addresses {
 		if slices.Contains(d.Addresses, x) {
 			a.Addresses = append(a.Addresses, x)
@@ -199,8 +198,8 @@ func (s *situation) after(want config) note {
 	return a
 }
 
-// during is the note while a change is made: all that may be there of us.
-func (s *situation) during(want config) note {
+// noteDuring returns the note for a change in progress, which covers both old and new additions.
+func (s *situation) noteDuring(want config) note {
 	d := note{Link: s.now.link.Name, File: s.before.File, OldMTU: s.before.OldMTU, config: config{MTU: want.MTU}}
 	if d.MTU == 0 {
 		d.MTU = s.before.MTU
@@ -236,7 +235,7 @@ func (n *network) Apply(context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := writeNote(n.host, s.during(n.want)); err != nil {
+	if err := writeNote(n.host, s.noteDuring(n.want)); err != nil {
 		return err
 	}
 	if err := s.change.apply(c, s.now.link.Index); err != nil {
@@ -252,7 +251,7 @@ func (n *network) Apply(context.Context) error {
 			return err
 		}
 	}
-	return writeNote(n.host, s.after(n.want))
+	return writeNote(n.host, s.noteAfter(n.want))
 }
 
 // Guard implements converge.Guarded.

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// sources returns our part of chrony.conf(5). Servers are the administrator's own and asked often; pools are other people's,
-// and asked as they like it.
+// sources renders the agent's part of chrony.conf(5). Servers are polled often; pools are public, so they get the default rate.
 func sources(servers, pools []string) []byte {
 	var b strings.Builder
 	b.WriteString("# Managed by provisionr-agent.\n")
@@ -27,9 +26,9 @@ func timesyncdConf(servers, pools []string) []byte {
 	return []byte("# Managed by provisionr-agent.\n[Time]\nNTP=\nNTP=" + all + "\nFallbackNTP=\nPollIntervalMaxSec=64\n")
 }
 
-// disable comments out what contends with our part, the directory sources included, and has it read by the line include. Either may be
-// empty. With off false it takes our marks and line away.
-func disable(now []byte, off bool, include, sources string) []byte {
+// editMainConf comments out the lines of chrony.conf that conflict with the agent's, including the sourcedir named by sources, and adds the
+// include line. Both may be empty. With off false, it reverts these edits.
+func editMainConf(now []byte, off bool, include, sources string) []byte {
 	var b strings.Builder
 	included := false
 	for line := range strings.Lines(string(now)) {

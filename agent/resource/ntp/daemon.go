@@ -6,48 +6,48 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// daemon is what keeps time on a machine, as a distribution has it.
+// daemon describes a time daemon as a distribution packages it.
 type daemon struct {
 	name, unit string
 	// mainPath is the distribution's own configuration of chrony; ownPath is ours, dropInPath changes the unit.
 	mainPath, ownPath, dropInPath string
-	// include is the line by which mainPath reads ownPath, where it does not by itself.
+	// include is the line that makes mainPath read ownPath, if one is needed.
 	include string
-	// sources is a directory with further sources that the distribution or its owner has: Ubuntu's own are there.
+	// sources is a directory of additional sources, where Ubuntu keeps its defaults.
 	sources string
-	// command runs chronyd so that it observes only.
+	// command runs chronyd without setting the clock.
 	command string
 }
 
 var (
-	// debianChrony is that of Debian and Ubuntu, whose chrony.conf reads conf.d.
+	// debianChrony is for Debian and Ubuntu, whose chrony.conf reads conf.d.
 	debianChrony = daemon{
 		name: "chrony", unit: "chrony.service", mainPath: "/etc/chrony/chrony.conf", ownPath: "/etc/chrony/conf.d/provisionr.conf",
 		sources:    "/etc/chrony/sources.d",
 		dropInPath: "/etc/systemd/system/chrony.service.d/provisionr.conf", command: "!/usr/sbin/chronyd -x $DAEMON_OPTS",
 	}
-	// fedoraChrony is that of Fedora and what comes from it.
+	// fedoraChrony is for Fedora and its derivatives.
 	fedoraChrony = daemon{
 		name: "chrony", unit: "chronyd.service", mainPath: "/etc/chrony.conf", ownPath: "/etc/chrony.d/provisionr.conf",
 		include:    "include /etc/chrony.d/provisionr.conf",
 		dropInPath: "/etc/systemd/system/chronyd.service.d/provisionr.conf", command: "/usr/sbin/chronyd -x $OPTIONS",
 	}
-	// timesyncd has no configuration of its own to be changed.
+	// timesyncd needs only a drop-in.
 	timesyncd = daemon{name: "timesyncd", unit: "systemd-timesyncd.service", ownPath: "/etc/systemd/timesyncd.conf.d/provisionr.conf"}
 )
 
-// facts are what the daemon depends on.
+// facts holds the inputs of choose.
 type facts struct {
 	// wanted and unwanted say that the manifest lists package chrony, or lists it as absent.
 	wanted, unwanted bool
-	// debian, fedora and timesyncd say that the unit of each is there.
+	// debian, fedora and timesyncd report which units exist.
 	debian, fedora, timesyncd bool
-	// dnf says that the machine's packages are dnf's.
+	// dnf means that the machine uses dnf.
 	dnf bool
 }
 
-// choose decides what keeps time: chrony, but where it is absent and systemd-timesyncd is there. The zero daemon says nothing
-// does and nothing shall.
+// choose prefers chrony if it is listed or installed, and then systemd-timesyncd. It returns the zero daemon if chrony is listed as
+// absent and there is no alternative.
 func choose(f facts) daemon {
 	chrony := debianChrony
 	if !f.debian && (f.fedora || f.dnf) {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// mark is what comments out a line of the distribution.
+	// mark prefixes the lines that the agent comments out.
 	mark = "#provisionr# "
 	// maxMain bounds what is read of chrony.conf.
 	maxMain = 1 << 20
@@ -37,7 +37,7 @@ ExecStart=
 ExecStart=%s
 `
 
-// New returns the resource for time. Which daemon keeps it is decided when it is looked at: packages come before it.
+// New returns the time resource. It chooses the daemon at each check, because packages are installed first.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	c := &clock{host: h, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools()}
 	c.wanted, c.unwanted = listed(s.Pool.GetPackages(), "chrony")
@@ -70,7 +70,7 @@ type clock struct {
 	host             *host.Host
 	servers, pools   []string
 	wanted, unwanted bool
-	// ownSources says that the manifest has files among the distribution's sources, which then count beside ours.
+	// ownSources means that the manifest has files in sources.d, so that directory stays enabled.
 	ownSources bool
 }
 
@@ -92,10 +92,10 @@ func (c *clock) Triggers() []converge.Trigger {
 	return all
 }
 
-// Units implements converge.UnitReader: most have the first.
+// Units implements converge.UnitReader for the most common daemon.
 func (c *clock) Units() []string { return []string{debianChrony.unit} }
 
-// daemon asks which one keeps time, and how its unit is. Units that cannot change the answer are not asked for.
+// daemon returns the chosen daemon and its unit's state, querying as few units as possible.
 func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 	f := facts{wanted: c.wanted, unwanted: c.unwanted}
 	units := make(map[daemon]host.Unit)
@@ -117,7 +117,7 @@ func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 	return d, units[d], nil
 }
 
-// files returns the daemon's files as wanted, and whether it may run: what cannot observe is of no use where it may not set.
+// files returns the daemon's desired files and whether it should run. systemd-timesyncd runs only if it may set the clock.
 func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	given := len(c.servers)+len(c.pools) > 0
 	may, err := MaySetClock(c.host)
@@ -138,7 +138,7 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	now, err := conffile.Read(c.host, d.mainPath, maxMain)
 	switch {
 	case err == nil:
-		main, err := conffile.Edited(c.host, d.mainPath, disable(now, given, d.include, d.sources))
+		main, err := conffile.Edited(c.host, d.mainPath, editMainConf(now, given, d.include, d.sources))
 		if err != nil {
 			return nil, false, err
 		}

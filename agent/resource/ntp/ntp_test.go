@@ -32,17 +32,17 @@ sourcedir /run/chrony-dhcp
 `
 
 func TestDisableAndBack(t *testing.T) {
-	if diff := cmp.Diff(disabled, string(disable([]byte(debian), true, "", ""))); diff != "" {
+	if diff := cmp.Diff(disabled, string(editMainConf([]byte(debian), true, "", ""))); diff != "" {
 		t.Error(diff)
 	}
 	lines := rapid.SliceOf(rapid.SampledFrom([]string{"pool a\n", "server b\n", " makestep 1 3\n", "# pool c\n", "poolish\n", "\n", "pool"}))
 	rapid.Check(t, func(t *rapid.T) {
 		text := []byte(strings.Join(lines.Draw(t, "lines"), ""))
-		off := disable(text, true, "", "")
-		if got := disable(off, true, "", ""); string(got) != string(off) {
+		off := editMainConf(text, true, "", "")
+		if got := editMainConf(off, true, "", ""); string(got) != string(off) {
 			t.Fatalf("not stable: %q", got)
 		}
-		if got := disable(off, false, "", ""); string(got) != string(text) {
+		if got := editMainConf(off, false, "", ""); string(got) != string(text) {
 			t.Fatalf("not the same again: %q of %q", got, text)
 		}
 	})
@@ -102,14 +102,14 @@ func TestChoose(t *testing.T) {
 func TestFedoraIncludesOurPart(t *testing.T) {
 	const before = "# Use public servers\npool 2.fedora.pool.ntp.org iburst\nmakestep 1.0 3\nrtcsync"
 	const after = "# Use public servers\n#provisionr# pool 2.fedora.pool.ntp.org iburst\n#provisionr# makestep 1.0 3\nrtcsync\ninclude /etc/chrony.d/provisionr.conf\n"
-	on := disable([]byte(before), true, fedoraChrony.include, "")
+	on := editMainConf([]byte(before), true, fedoraChrony.include, "")
 	if diff := cmp.Diff(after, string(on)); diff != "" {
 		t.Error(diff)
 	}
-	if again := disable(on, true, fedoraChrony.include, ""); string(again) != after {
+	if again := editMainConf(on, true, fedoraChrony.include, ""); string(again) != after {
 		t.Errorf("again: %q", again)
 	}
-	if off := disable(on, false, fedoraChrony.include, ""); string(off) != before+"\n" {
+	if off := editMainConf(on, false, fedoraChrony.include, ""); string(off) != before+"\n" {
 		t.Errorf("off: %q", off)
 	}
 }

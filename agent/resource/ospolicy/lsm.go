@@ -19,7 +19,7 @@ import (
 const (
 	selinuxEnforce = "/sys/fs/selinux/enforce"
 	selinuxConf    = "/etc/selinux/config"
-	// relabelPath has files labelled at the next boot (selinux-autorelabel.service).
+	// relabelPath requests relabelling at the next boot (selinux-autorelabel.service).
 	relabelPath   = "/.autorelabel"
 	apparmorParam = "/sys/module/apparmor/parameters/enabled"
 	apparmorGrub  = "/etc/default/grub.d/90-provisionr-apparmor.cfg"
@@ -28,8 +28,8 @@ const (
 	grubTimeout = 5 * time.Minute
 )
 
-// value reads a small file; "" if there is none.
-func value(h *host.Host, path string) (string, error) {
+// readValue reads a small file; "" if there is none.
+func readValue(h *host.Host, path string) (string, error) {
 	content, err := conffile.Read(h, path, maxConf)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -37,7 +37,7 @@ func value(h *host.Host, path string) (string, error) {
 	return strings.TrimSpace(string(content)), err
 }
 
-// selinux keeps SELinux's mode: the one of the running kernel where that can change, and the one of the next boot.
+// selinux manages SELinux's mode for the next boot and, if possible, in the running kernel.
 type selinux struct {
 	host   *host.Host
 	mode   string
@@ -55,12 +55,12 @@ func (s *selinux) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: selinuxConf}}
 }
 
-// read returns the running kernel's mode, and the configuration's with all of its text.
+// read returns the running mode, the configured mode and the configuration's text.
 func (s *selinux) read() (running, configured, text string, err error) {
 	if s.shared {
 		return "", "", "", sharedkernel.Error("osPolicy.selinux")
 	}
-	enforce, err := value(s.host, selinuxEnforce)
+	enforce, err := readValue(s.host, selinuxEnforce)
 	if err != nil {
 		return "", "", "", err
 	}
@@ -121,7 +121,7 @@ func (s *selinux) Apply(ctx context.Context) error {
 			err = conffile.Apply(s.host, &f)
 		}
 		if err == nil && running == "disabled" && s.mode != "disabled" {
-			// What was written meanwhile has no labels: a boot that enforces them would let nobody in.
+			// Files written while SELinux was disabled have no labels, so enforcing would block all logins.
 			err = conffile.Apply(s.host, &conffile.File{Path: relabelPath})
 		}
 		if err != nil {
@@ -135,13 +135,13 @@ func (s *selinux) Apply(ctx context.Context) error {
 	return err
 }
 
-// apparmor keeps whether the kernel has AppArmor. Either way takes a boot, with a parameter of the kernel's command line.
+// apparmor enables or disables AppArmor on the kernel command line, which takes effect at the next boot.
 type apparmor struct {
 	host    *host.Host
 	enabled bool
 	shared  bool
-	// left says that nothing is asked of it any more: our parameter goes.
-	left bool
+	// unlisted means that the setting is no longer listed, so the parameter is removed.
+	unlisted bool
 }
 
 // Name implements converge.Resource.
@@ -156,7 +156,7 @@ func (a *apparmor) Triggers() []converge.Trigger {
 }
 
 func (a *apparmor) file() *conffile.File {
-	if a.left {
+	if a.unlisted {
 		return &conffile.File{Path: apparmorGrub, Absent: true}
 	}
 	parameter := "apparmor=0"
@@ -170,9 +170,9 @@ func (a *apparmor) running() (bool, error) {
 	if a.shared {
 		return false, sharedkernel.Error("osPolicy.apparmor")
 	}
-	param, err := value(a.host, apparmorParam)
+	param, err := readValue(a.host, apparmorParam)
 	if err != nil {
-		return false, fmt.Errorf("cannot see whether AppArmor is enabled: %w", err)
+		return false, fmt.Errorf("cannot check whether AppArmor is enabled: %w", err)
 	}
 	return param == "Y", nil
 }
@@ -181,11 +181,11 @@ func (a *apparmor) running() (bool, error) {
 func (a *apparmor) Check(context.Context) (converge.Diff, error) {
 	running, err := a.running()
 	// A managed file with the opposite setting takes effect at the next boot.
-	told := conffile.Exists(a.host, apparmorGrub)
-	if err != nil || running == a.enabled && !told || a.left && !told {
+	configured := conffile.Exists(a.host, apparmorGrub)
+	if err != nil || running == a.enabled && !configured || a.unlisted && !configured {
 		return converge.Diff{}, err
 	}
-	if !conffile.Exists(a.host, "/etc/default/grub") && !told {
+	if !conffile.Exists(a.host, "/etc/default/grub") && !configured {
 		return converge.Diff{}, errs.New(errs.Unsupported, "cannot change AppArmor: the machine's boot loader is not GRUB").
 			WithHint("give the kernel apparmor=%s in the image", map[bool]string{true: "1", false: "0"}[a.enabled])
 	}
@@ -207,10 +207,10 @@ func (a *apparmor) Apply(ctx context.Context) error {
 		return err
 	}
 	if _, err := command.Run(ctx, a.host, host.Command{Path: "update-grub", Timeout: grubTimeout}); err != nil {
-		if a.left {
+		if a.unlisted {
 			return errors.Join(err, conffile.Restore(a.host, before))
 		}
-		// Without the boot loader's file the next check finds the difference again.
+		// Remove the file, so that the next check retries.
 		f := a.file()
 		f.Absent = true
 		return errors.Join(err, conffile.Apply(a.host, f))

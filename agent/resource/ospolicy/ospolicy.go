@@ -30,7 +30,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		if mode != "off" && !s.Pool.GetAudit() {
 			list = append(list, newPending(h, mode, fedora))
 		}
-	} else if u := leftUpgrades(h, fedora); u != nil {
+	} else if u := unlistedUpgrades(h, fedora); u != nil {
 		list = append(list, u)
 	}
 	if mode := p.GetSelinux(); mode != "" {
@@ -39,19 +39,19 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	if state := p.GetApparmor(); state != "" {
 		list = append(list, &apparmor{host: h, enabled: state == "enabled", shared: shared})
 	} else if conffile.Exists(h, apparmorGrub) {
-		list = append(list, &apparmor{host: h, left: true})
+		list = append(list, &apparmor{host: h, unlisted: true})
 	}
 	return list
 }
 
-// upgrades keeps the system's own upgrades.
+// upgrades configures automatic upgrades.
 type upgrades struct {
 	host *host.Host
-	// file is ours where it begins with head: only then it goes. What package dnf-automatic had in its place comes back.
+	// file is removed only if it starts with head. dnf-automatic's original is then restored.
 	file conffile.File
 	head string
 	seen conffile.Seen
-	// timer is the unit that has to run; empty where nothing but the file counts.
+	// timer is the unit to enable, if any.
 	timer   string
 	enabled bool
 }
@@ -70,8 +70,8 @@ func newUpgrades(h *host.Host, mode string, fedora bool) *upgrades {
 	return u
 }
 
-// leftUpgrades reverts the files of a removed upgrade policy. It returns nil if there are none.
-func leftUpgrades(h *host.Host, fedora bool) *upgrades {
+// unlistedUpgrades reverts the files of a removed upgrade policy. It returns nil if there are none.
+func unlistedUpgrades(h *host.Host, fedora bool) *upgrades {
 	u := newUpgrades(h, "off", fedora)
 	u.file.Absent = true
 	if ours, err := systemdunit.Begins(h, u.file.Path, u.head); err != nil || !ours {
@@ -90,15 +90,15 @@ func (u *upgrades) checkFile() (string, error) {
 	return conffile.Check(u.host, &u.file, &u.seen)
 }
 
-// periodic is what apt's daily timer does (/usr/lib/apt/apt.systemd.daily). It installs nothing: all machines would do so within the
+// periodic configures apt's daily timer (/usr/lib/apt/apt.systemd.daily) to install nothing, since all machines would do so within the
 // same hour. See pending.
 func periodic(enabled bool) []byte {
 	flag := map[bool]string{true: "1", false: "0"}[enabled]
 	return []byte(header + "APT::Periodic::Update-Package-Lists \"" + flag + "\";\nAPT::Periodic::Unattended-Upgrade \"0\";\n")
 }
 
-// origins replaces the archives that unattended-upgrades takes upgrades from. The names are those of Debian and Ubuntu, whose security
-// updates may need packages of the release itself, and come from archives of their own once its support has ended.
+// origins sets the archives that unattended-upgrades uses. Security updates may depend on packages from the release itself, and come from
+// Ubuntu's ESM archives after standard support ends.
 func origins(mode string) []byte {
 	var b strings.Builder
 	b.WriteString("#clear Unattended-Upgrade::Origins-Pattern;\n#clear Unattended-Upgrade::Allowed-Origins;\nUnattended-Upgrade::Origins-Pattern {\n")
@@ -124,7 +124,7 @@ func dnfAutomatic(mode string) []byte {
 // Name implements converge.Resource.
 func (u *upgrades) Name() string { return "ospolicy/upgrades" }
 
-// After implements converge.Ordered: the package brings the unit, and files of its own that ours follow.
+// After implements converge.Ordered: the package provides the timer and the default configuration.
 func (u *upgrades) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.

@@ -122,7 +122,7 @@ func TestSELinux(t *testing.T) {
 		t.Error(read(&h, "etc/selinux/config"))
 	}
 	settle(t, &h, m, &agentv1.OsPolicy{Selinux: "disabled"})
-	if got := ospolicy.RebootRequired(&h); got != "SELinux is to be disabled" {
+	if got := ospolicy.RebootRequired(&h); got != "SELinux will be disabled" {
 		t.Error(got)
 	}
 	// It was switched off for a while: files are labelled before it is enforced again.
@@ -147,7 +147,7 @@ func TestAppArmor(t *testing.T) {
 		t.Error(found)
 	}
 	settle(t, &h, m, &agentv1.OsPolicy{Apparmor: "disabled"})
-	if got := ospolicy.RebootRequired(&h); got != "AppArmor is to be disabled" {
+	if got := ospolicy.RebootRequired(&h); got != "AppArmor will be disabled" {
 		t.Error(got)
 	}
 	// Another mind before the boot: what the boot loader was told is taken back.
@@ -177,8 +177,8 @@ func TestRebootRequired(t *testing.T) {
 		{"a newer kernel of the same flavour", kernels, "kernel 6.10.0-1-cloud-amd64 is installed, 6.1.0-18-cloud-amd64 is running"},
 		{"the newest one runs", map[string]string{"proc/sys/kernel/osrelease": "6.10.0-1-cloud-amd64\n", "lib/modules/6.1.0-18-cloud-amd64/modules.builtin": ""}, ""},
 		{"what a removed kernel leaves", map[string]string{"proc/sys/kernel/osrelease": "6.1.0-18-amd64\n", "lib/modules/6.1.0-19-amd64/modules.dep": ""}, ""},
-		{"AppArmor", map[string]string{"etc/default/grub.d/90-provisionr-apparmor.cfg": "apparmor=1", "sys/module/apparmor/parameters/enabled": "N"}, "AppArmor is to be enabled"},
-		{"SELinux", map[string]string{"etc/selinux/config": "SELINUX=enforcing\n"}, "SELinux is to be enforcing"},
+		{"AppArmor", map[string]string{"etc/default/grub.d/90-provisionr-apparmor.cfg": "apparmor=1", "sys/module/apparmor/parameters/enabled": "N"}, "AppArmor will be enabled"},
+		{"SELinux", map[string]string{"etc/selinux/config": "SELINUX=enforcing\n"}, "SELinux will be enforcing"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			h, _, _ := hosttest.New(t)

@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	// answerPath is what the package manager last said of upgrades; its time is when it did.
+	// answerPath holds the output of the last query for upgrades. Its mtime is the time of that query.
 	answerPath = conffile.StateDir + "/upgrades"
-	// answerScript writes what a program says to a file, in one step.
+	// answerScript atomically writes a command's output to a file.
 	answerScript = `"$@" >"$0.new" 2>&1; mv "$0.new" "$0"`
 	maxAnswer    = 64 << 10
 	askUnit      = "provisionr-ask-upgrades"
 	applyUnit    = "provisionr-upgrade"
-	// askEvery is the least time between two questions. A question is asked anyway after askAnyway: rules may depend on the day.
+	// askEvery and askAnyway are the minimum and maximum time between queries. Upgrade rules may depend on the day.
 	askEvery  = time.Hour
 	askAnyway = 24 * time.Hour
-	// upgradeTimeout bounds the wait for an upgrade. One that takes longer goes on by itself.
+	// upgradeTimeout bounds the wait for an upgrade, which continues in the background afterwards.
 	upgradeTimeout = time.Hour
-	// maxNamed is how many packages are named.
+	// maxNamed bounds the package names in a diff.
 	maxNamed = 8
 )
 
@@ -35,36 +35,36 @@ const (
 // downloading them is slow, so that runs in a separate unit, whose output file triggers a check.
 type pending struct {
 	host *host.Host
-	// conf is the policy's file, without which nothing is asked.
+	// conf is the policy's file. No query runs until it exists.
 	conf string
-	// ask and install are commands; the first is missing where the package is not installed yet.
+	// ask and install are commands. They do not exist until their package is installed.
 	ask, install []string
-	// news are files that change when the answer may be another.
-	news []string
-	// names finds packages in an answer.
+	// inputs matches the files whose change calls for a new query.
+	inputs []string
+	// names extracts package names from a query's output.
 	names func(answer string) []string
 }
 
 func newPending(h *host.Host, mode string, fedora bool) *pending {
 	if fedora {
 		p := &pending{host: h, conf: dnfAutoPath, ask: []string{"/usr/bin/dnf", "--quiet", "check-update"}, install: []string{"dnf-automatic", "--installupdates"}, names: dnfNames,
-			news: []string{"/var/cache/dnf/*", "/var/cache/libdnf5/*"}}
+			inputs: []string{"/var/cache/dnf/*", "/var/cache/libdnf5/*"}}
 		if mode == "security" {
 			p.ask = append(p.ask, "--security")
 		}
 		return p
 	}
 	return &pending{host: h, conf: aptPath, ask: []string{"/usr/bin/unattended-upgrade", "--dry-run", "--verbose"}, install: []string{"/usr/bin/unattended-upgrade", "--verbose"}, names: aptNames,
-		news: []string{packager.ListsDir + "/*", "/var/lib/dpkg/status"}}
+		inputs: []string{packager.ListsDir + "/*", "/var/lib/dpkg/status"}}
 }
 
-// Name implements converge.Resource. It is of no kind that a proof looks at: a machine that waits for an upgrade is as it should be.
+// Name implements converge.Resource. No proof covers this kind, so a pending upgrade does not make a machine unready.
 func (p *pending) Name() string { return "upgrade/packages" }
 
 // After implements converge.Ordered.
 func (p *pending) After() []string { return []string{"ospolicy/upgrades", "package"} }
 
-// Regardless implements converge.Protecting: a package that cannot be had keeps no hole open.
+// Regardless implements converge.Protecting: an unavailable package must not block security updates.
 func (p *pending) Regardless() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
@@ -79,32 +79,32 @@ func (p *pending) Check(ctx context.Context) (converge.Diff, error) {
 	}
 	due, err := p.due()
 	if err == nil && due {
-		err = p.question(ctx)
+		err = p.startQuery(ctx)
 	}
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	return converge.Diff{Text: p.what()}, nil
+	return converge.Diff{Text: p.describe()}, nil
 }
 
-// due reports whether it is time to ask. A machine that was just made has other things to do first.
+// due reports whether a query should run. A new machine waits for askEvery first.
 func (p *pending) due() (bool, error) {
-	asked, never := p.written(answerPath), false
+	asked, never := p.modTime(answerPath), false
 	if asked.IsZero() {
-		asked, never = p.written(p.conf), true
+		asked, never = p.modTime(p.conf), true
 	}
 	switch age := time.Since(asked); {
 	case age < askEvery:
 		return false, nil
-	case never, age > askAnyway, p.written(p.conf).After(asked):
+	case never, age > askAnyway, p.modTime(p.conf).After(asked):
 		return true, nil
 	}
-	news, err := packager.Newest(p.host, p.news...)
+	news, err := packager.Newest(p.host, p.inputs...)
 	return news.After(asked), err
 }
 
-// written returns a file's modification time, or zero if it does not exist.
-func (p *pending) written(name string) time.Time {
+// modTime returns a file's modification time, or zero if it does not exist.
+func (p *pending) modTime(name string) time.Time {
 	st, err := p.host.StatPlain(name)
 	if err != nil {
 		return time.Time{}
@@ -112,8 +112,8 @@ func (p *pending) written(name string) time.Time {
 	return time.Unix(st.Mtim.Unix())
 }
 
-// question starts what brings the next answer. It holds the package manager's lock, so that it gets no lower priority than others.
-func (p *pending) question(ctx context.Context) error {
+// startQuery starts a background query. It runs at normal priority, because it holds the package manager's lock.
+func (p *pending) startQuery(ctx context.Context) error {
 	if u, err := p.host.Units.Unit(ctx, askUnit+".service"); err != nil || u.Active == "active" || u.Active == "activating" {
 		return err
 	}
@@ -122,8 +122,8 @@ func (p *pending) question(ctx context.Context) error {
 	return err
 }
 
-// what says which upgrades are pending; it is empty where none is.
-func (p *pending) what() string {
+// describe describes the pending upgrades, or returns "".
+func (p *pending) describe() string {
 	answer, err := p.host.ReadPlain(answerPath, maxAnswer)
 	if err != nil {
 		return "" // there is none yet
@@ -141,13 +141,12 @@ func (p *pending) what() string {
 	}
 }
 
-// Interrupts implements converge.Interrupting: packages restart what they bring, and what uses them.
-func (p *pending) Interrupts(context.Context) (string, error) { return p.what(), nil }
+// Interrupts implements converge.Interrupting: any upgrade may restart services.
+func (p *pending) Interrupts(context.Context) (string, error) { return p.describe(), nil }
 
-// Apply implements converge.Resource. What the program leaves out, or fails with, is asked for again with the next news, so that a
-// package that cannot be upgraded takes no turn after turn.
+// Apply implements converge.Resource. Skipped and failed upgrades wait for the next query, so that they do not keep taking turns.
 func (p *pending) Apply(ctx context.Context) error {
-	// In a unit of its own: an agent that ends must not cut it short.
+	// A separate unit lets the upgrade finish even if the agent stops.
 	args := []string{"--quiet", "--collect", "--wait", "--pipe", "--unit=" + applyUnit, "--setenv=LC_ALL=C.UTF-8"}
 	r, err := p.host.Commands.Run(ctx, host.Command{Path: "systemd-run", Args: append(args, p.install...), Timeout: upgradeTimeout})
 	if err != nil {

@@ -15,7 +15,7 @@ const (
 	releasePath  = "/proc/sys/kernel/osrelease"
 	uptimePath   = "/proc/uptime"
 	modulesDir   = "/lib/modules"
-	// containerPath is there in a machine that has its host's kernel: what is installed of one is never booted.
+	// containerPath exists in containers, which never boot an installed kernel.
 	containerPath = "/run/systemd/container"
 )
 
@@ -25,7 +25,7 @@ func RebootRequired(h *host.Host) string {
 	var reasons []string
 	if conffile.Exists(h, requiredPath) {
 		reason := "packages ask for it"
-		if names, err := value(h, packagesPath); err == nil && names != "" {
+		if names, err := readValue(h, packagesPath); err == nil && names != "" {
 			list := strings.Fields(names)
 			slices.Sort(list)
 			reason = strings.Join(slices.Compact(list), ", ") + " ask for it"
@@ -33,7 +33,7 @@ func RebootRequired(h *host.Host) string {
 		reasons = append(reasons, reason)
 	}
 	if booted := bootTime(h); !conffile.Exists(h, containerPath) {
-		if running, err := value(h, releasePath); err == nil && running != "" {
+		if running, err := readValue(h, releasePath); err == nil && running != "" {
 			if newest := newestKernel(h, running, booted); newest != "" {
 				reasons = append(reasons, "kernel "+newest+" is installed, "+running+" is running")
 			}
@@ -43,9 +43,9 @@ func RebootRequired(h *host.Host) string {
 	return strings.Join(reasons, "; ")
 }
 
-// bootTime is when the machine booted; zero where that is not known.
+// bootTime returns when the machine booted, or zero if unknown.
 func bootTime(h *host.Host) time.Time {
-	uptime, err := value(h, uptimePath)
+	uptime, err := readValue(h, uptimePath)
 	if err != nil {
 		return time.Time{}
 	}
@@ -57,14 +57,13 @@ func bootTime(h *host.Host) time.Time {
 	return time.Now().Add(-d)
 }
 
-// changedSince reports whether a file has changed after a time. What was there when the machine booted, and does not count now, will not
-// count after the next boot either.
+// changedSince reports whether a file changed after boot. If an older change has not taken effect, another reboot will not help.
 func changedSince(h *host.Host, name string, booted time.Time) bool {
 	st, err := h.StatPlain(h.Resolve(name))
 	return err == nil && time.Unix(st.Ctim.Unix()).After(booted)
 }
 
-// newestKernel returns a kernel that was installed since the boot, of the running one's flavour, and newer; else "".
+// newestKernel returns a newer kernel of the same flavour that was installed since boot, or "".
 func newestKernel(h *host.Host, running string, booted time.Time) string {
 	d, err := conffile.OpenDir(h, modulesDir)
 	if err != nil {
@@ -77,7 +76,7 @@ func newestKernel(h *host.Host, running string, booted time.Time) string {
 	}
 	best := running
 	for _, name := range names {
-		// What a removed kernel leaves behind has no list of its modules.
+		// The leftover directory of a removed kernel has no modules.builtin.
 		if flavour(name) == flavour(running) && compare(name, best) > 0 && changedSince(h, modulesDir+"/"+name+"/modules.builtin", booted) {
 			best = name
 		}
@@ -88,7 +87,7 @@ func newestKernel(h *host.Host, running string, booted time.Time) string {
 	return best
 }
 
-// flavour is what follows the numbers of a release, as cloud-amd64.
+// flavour returns the non-numeric part of a kernel release, such as cloud-amd64.
 func flavour(release string) string {
 	parts := strings.FieldsFunc(release, func(r rune) bool { return r == '-' || r == '.' || r == '+' })
 	return strings.Join(slices.DeleteFunc(parts, func(p string) bool {
@@ -113,23 +112,23 @@ func numbers(s string) []string {
 
 func lsmReasons(h *host.Host, booted time.Time) []string {
 	var reasons []string
-	grub, err := value(h, apparmorGrub)
-	if param, err2 := value(h, apparmorParam); err == nil && err2 == nil && grub != "" && changedSince(h, apparmorGrub, booted) {
+	grub, err := readValue(h, apparmorGrub)
+	if param, err2 := readValue(h, apparmorParam); err == nil && err2 == nil && grub != "" && changedSince(h, apparmorGrub, booted) {
 		if on := strings.Contains(grub, "apparmor=1"); on != (param == "Y") {
-			reasons = append(reasons, map[bool]string{true: "AppArmor is to be enabled", false: "AppArmor is to be disabled"}[on])
+			reasons = append(reasons, map[bool]string{true: "AppArmor will be enabled", false: "AppArmor will be disabled"}[on])
 		}
 	}
-	conf, err := value(h, selinuxConf)
+	conf, err := readValue(h, selinuxConf)
 	if err != nil || !changedSince(h, selinuxConf, booted) {
 		return reasons
 	}
-	enforce, err := value(h, selinuxEnforce)
+	enforce, err := readValue(h, selinuxEnforce)
 	if err != nil {
 		return reasons
 	}
 	for line := range strings.Lines(conf) {
 		if mode, ok := strings.CutPrefix(strings.TrimSpace(line), "SELINUX="); ok && (strings.TrimSpace(mode) == "disabled") != (enforce == "") {
-			reasons = append(reasons, "SELinux is to be "+strings.TrimSpace(mode))
+			reasons = append(reasons, "SELinux will be "+strings.TrimSpace(mode))
 		}
 	}
 	return reasons

@@ -25,7 +25,7 @@ const (
 
 // add downloads missing archives with apt and installs all packages in one dpkg run.
 func (a *apt) add(ctx context.Context, j *journal, adds []stanza) error {
-	missing, err := a.missing(adds)
+	missing, err := a.uncached(adds)
 	if err != nil {
 		return err
 	}
@@ -34,14 +34,14 @@ func (a *apt) add(ctx context.Context, j *journal, adds []stanza) error {
 		if err := a.run(ctx, "fetch packages", host.Command{Path: "apt-get", Args: args, Timeout: a.limits.transaction}); err != nil {
 			return err
 		}
-		if missing, err = a.missing(adds); err != nil {
+		if missing, err = a.uncached(adds); err != nil {
 			return err
 		}
 		if len(missing) > 0 {
 			return errs.New(errs.Internal, "cannot fetch packages: apt-get left out %s", strings.Join(missing, " "))
 		}
 	}
-	args := slices.Clone(forces)
+	args := slices.Clone(keepConffiles)
 	if !conffile.Exists(a.host, settledPath) {
 		args = append(args, "--force-unsafe-io")
 	}
@@ -61,8 +61,8 @@ func archivePath(s stanza) string {
 	return archivesDir + "/" + s.name() + "_" + version + "_" + s.field("Architecture") + ".deb"
 }
 
-// missing returns those, as name=version, that are not in the cache as the archive's list has them.
-func (a *apt) missing(adds []stanza) ([]string, error) {
+// uncached returns, as name=version, the packages that are not cached with the right checksum. It removes corrupt archives.
+func (a *apt) uncached(adds []stanza) ([]string, error) {
 	var list []string
 	for _, s := range adds {
 		sum, err := a.checksum(archivePath(s), sha256.New())

@@ -15,17 +15,17 @@ import (
 
 const (
 	listsDir = packager.ListsDir
-	// settledPath says that a first transaction has ended: the machine may be in service.
+	// settledPath exists once the first transaction has ended, after which the machine may be in service.
 	settledPath = conffile.StateDir + "/packages-settled"
 )
 
-// ownLock is for calls that would take the lock that we hold already.
+// ownLock stops apt-get from taking the lock that the agent already holds.
 var ownLock = []string{"-o", "Debug::NoLocking=1"}
 
-// forces are dpkg's: configuration files stay as they are.
-var forces = []string{"--force-confdef", "--force-confold"}
+// keepConffiles are the dpkg options that keep existing configuration files.
+var keepConffiles = []string{"--force-confdef", "--force-confold"}
 
-// apt is the manager of Debian's packages.
+// apt manages packages on Debian and Ubuntu.
 type apt struct {
 	host   *host.Host
 	limits limits
@@ -54,13 +54,13 @@ func (a *apt) read(context.Context) (*installed, error) {
 	if conffile.Exists(a.host, journalPath) {
 		all.troubles = append(all.troubles, "a package transaction was interrupted")
 	}
-	if leftover(a.host) {
+	if hasStalePolicy(a.host) {
 		all.leftovers = append(all.leftovers, policyPath+": left from an interrupted transaction, services cannot start")
 	}
 	return &all, nil
 }
 
-// begin takes dpkg's lock, keeps services down, and puts off man-db's index.
+// begin takes dpkg's lock, blocks service starts and defers man-db's index.
 func (a *apt) begin(ctx context.Context) (func() error, error) {
 	unlock, err := packager.Lock(ctx, a.host, packager.FrontendLock, a.limits.lock)
 	if err != nil {
@@ -69,20 +69,20 @@ func (a *apt) begin(ctx context.Context) (func() error, error) {
 	if err := allowServices(a.host); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
-	allow, err := deny(a.host)
+	allow, err := denyServices(a.host)
 	if err != nil {
 		return nil, errors.Join(err, unlock())
 	}
-	putOff, err := a.putOffIndex()
+	putOff, err := a.deferManIndex()
 	if err != nil {
 		return nil, errors.Join(err, allow(), unlock())
 	}
 	return func() error { return errors.Join(putOff(ctx), allow(), unlock()) }, nil
 }
 
-// transact fetches the lists if needed, and installs; if the lists do not know what is wanted, it fetches them and tries again.
+// transact applies a change. If the lists lack a package, it updates them and tries once more.
 func (a *apt) transact(ctx context.Context, c *change) error {
-	if err := a.freshen(ctx); err != nil {
+	if err := a.updateIfStale(ctx); err != nil {
 		return err
 	}
 	err := a.change(ctx, c)
@@ -95,8 +95,8 @@ func (a *apt) transact(ctx context.Context, c *change) error {
 	return a.change(ctx, c)
 }
 
-// freshen fetches the lists where they are older than the sources.
-func (a *apt) freshen(ctx context.Context) error {
+// updateIfStale updates the lists if they are older than the sources.
+func (a *apt) updateIfStale(ctx context.Context) error {
 	stale, err := packager.Stale(a.host)
 	if err != nil || !stale {
 		return err
@@ -117,8 +117,8 @@ func (a *apt) change(ctx context.Context, c *change) error {
 			return err
 		}
 	}
-	if c.alone && len(adds) == 0 {
-		if others, err := a.others(ctx, c); err != nil || len(others) > 0 {
+	if c.onlyAdditions && len(adds) == 0 {
+		if others, err := a.sideEffects(ctx, c); err != nil || len(others) > 0 {
 			return err
 		}
 	}
@@ -150,7 +150,7 @@ func (a *apt) change(ctx context.Context, c *change) error {
 	return conffile.Apply(a.host, &conffile.File{Path: settledPath, Content: []byte("the first package transaction ended when this file was written\n")})
 }
 
-// install leaves the transaction to apt-get. What has to go for it, as one time daemon for another, may not be what the pool wants.
+// install runs the transaction with apt-get. If packages must be removed, it names the wanted ones so that apt-get keeps them.
 func (a *apt) install(ctx context.Context, c *change) error {
 	if len(c.remove) == 0 {
 		if err := a.get(ctx, c, "--no-remove"); !errs.Is(err, errs.Conflict) {

@@ -181,7 +181,7 @@ func TestHungAptGet(t *testing.T) {
 			}
 		}
 	}
-	if leftover(&m.host) {
+	if hasStalePolicy(&m.host) {
 		t.Error("the policy stayed")
 	}
 }

@@ -10,7 +10,7 @@ import (
 // maxBroken bounds how many broken packages a diff names.
 const maxBroken = 5
 
-// installed is what the package manager's database says, reduced to what is asked.
+// installed summarizes the package manager's database.
 type installed struct {
 	// versions of the packages that are installed and configured.
 	versions map[string]string
@@ -18,16 +18,16 @@ type installed struct {
 	provided map[string]bool
 	// held are the packages that keep their version.
 	held map[string]bool
-	// broken are packages in the midst of a transaction, as "name is half-configured".
+	// broken describes partly installed packages, as "name is half-configured".
 	broken []string
-	// troubles are further things that repair ends, and lines that say them.
+	// troubles describes other problems that need a repair.
 	troubles []string
-	// leftovers are things that a crash left behind, which begin and end clear away.
+	// leftovers describes files left by a crash, which any transaction removes.
 	leftovers []string
 }
 
-// there reports whether a package is installed, be it in the midst of a transaction.
-func (in *installed) there(name string) bool {
+// has reports whether a package is fully or partly installed.
+func (in *installed) has(name string) bool {
 	_, whole := in.versions[name]
 	return whole || slices.ContainsFunc(in.broken, func(b string) bool { return strings.HasPrefix(b, name+" ") })
 }
@@ -45,11 +45,11 @@ type target struct {
 
 // change lists the required package operations.
 type change struct {
-	// lines say it to people.
+	// lines is the diff shown to users.
 	lines   []string
 	install []target
 	remove  []string
-	// keep are packages that are as they shall be: no other may take their place.
+	// keep lists wanted packages that are already correct and must not be removed.
 	keep []target
 	// hold and release are holds to add and remove; blocked are held packages that must change anyway.
 	hold, release, blocked []string
@@ -57,12 +57,12 @@ type change struct {
 	from map[string]string
 	// repair says that a transaction was interrupted.
 	repair bool
-	// alone has nothing done where packages that are there would change with those that are added.
-	alone bool
+	// onlyAdditions skips the transaction if it would change any installed package.
+	onlyAdditions bool
 }
 
 // diff compares what is wanted with what is installed.
-func (p *packages) diff(in *installed, notes *noted) *change {
+func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	c := &change{repair: len(in.broken)+len(in.troubles) > 0, from: make(map[string]string)}
 	c.lines = append(c.lines, in.troubles...)
 	c.lines = append(c.lines, in.broken[:min(len(in.broken), maxBroken)]...)
@@ -96,18 +96,18 @@ func (p *packages) diff(in *installed, notes *noted) *change {
 	return c
 }
 
-func (p *packages) diffPresent(c *change, in *installed, notes *noted, w *agentv1.Package) {
+func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w *agentv1.Package) {
 	version, real := in.versions[w.Name]
 	t := target{name: w.Name, version: w.Version, repository: w.Repository, have: version}
 	wrong := w.Version != "" && !p.manager.matches(w.Version, version)
 	switch {
-	// A virtual package is enough where nothing is asked but that it is there.
+	// A virtual package is enough unless a version, repository or hold is requested.
 	case !real && w.Version == "" && w.Repository == "" && !w.Hold && in.provided[w.Name]:
 		return
 	case !real:
-		c.lines = append(c.lines, "+"+join(w.Name, w.Version, w.Repository))
+		c.lines = append(c.lines, "+"+describePackage(w.Name, w.Version, w.Repository))
 	case wrong:
-		c.lines = append(c.lines, "-"+w.Name+" "+version, "+"+join(w.Name, w.Version, w.Repository))
+		c.lines = append(c.lines, "-"+w.Name+" "+version, "+"+describePackage(w.Name, w.Version, w.Repository))
 		c.block(in, w.Name)
 	case w.Repository != "" && notes.Origins[w.Name] != p.origin(w.Repository, version):
 		c.lines = append(c.lines, w.Name+" "+version+": not known to come from repository "+w.Repository)
@@ -130,7 +130,7 @@ func (c *change) block(in *installed, name string) {
 	}
 }
 
-func join(name, version, repository string) string {
+func describePackage(name, version, repository string) string {
 	if version != "" {
 		name += " " + version
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// daemons starts, last of all, the units that packages brought and that the policy kept down, as the distribution would have done
-// at once, and as the next boot would. Services of the pool are left to their own resources.
+// daemons starts the packaged units that policy-rc.d blocked, as the next boot would. It leaves the pool's services to their own
+// resources.
 type daemons struct {
 	host   *host.Host
 	listed []string
@@ -28,7 +28,7 @@ func newDaemons(s *desired.State, h *host.Host) *daemons {
 	return d
 }
 
-// unitName completes the name of a service, which scripts of packages also use without its ending.
+// unitName adds the .service suffix, which maintainer scripts may omit.
 func unitName(name string) string {
 	if path.Ext(name) == "" {
 		return name + ".service"
@@ -39,7 +39,7 @@ func unitName(name string) string {
 // Name implements converge.Resource.
 func (d *daemons) Name() string { return "daemon/packages" }
 
-// After implements converge.Ordered: whatever a daemon may read, and what protects it, is in place.
+// After implements converge.Ordered: daemons start after their configuration and the firewall.
 func (d *daemons) After() []string {
 	return []string{
 		"package", "download", "file", "group", "user", "sysctl", "module", "timezone", "locale", "filesystem",
@@ -47,10 +47,10 @@ func (d *daemons) After() []string {
 	}
 }
 
-// Regardless implements converge.Protecting: a service of the pool that fails is no reason to keep others down.
+// Regardless implements converge.Protecting: a failed service does not block unrelated daemons.
 func (d *daemons) Regardless() []string { return []string{"service"} }
 
-// waiting returns the units that were kept down.
+// waiting returns the blocked units that the pool does not list.
 func (d *daemons) waiting() ([]string, error) {
 	names, err := conffile.List(d.host, deniedDir, "*")
 	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(d.listed, unitName(name)) }), err
@@ -77,7 +77,7 @@ func (d *daemons) Apply(ctx context.Context) error {
 			return err
 		}
 		u, err := d.host.Units.Unit(ctx, unitName(name))
-		// Others, as static ones, are not started by Debian either.
+		// Debian does not start other units, such as static ones, either.
 		if err == nil && u.Load == "loaded" && u.Active == "inactive" && slices.Contains([]string{"enabled", "enabled-runtime", "generated"}, u.File) {
 			err = d.host.Units.Start(ctx, unitName(name))
 		}

@@ -83,8 +83,8 @@ func (a *apt) differs(list string) (bool, error) {
 	return false, nil
 }
 
-// removeEmptied removes configuration files that lost their content, and reports whether there were any: dpkg brings them back
-// where they are missing (--force-confmiss), and keeps them where they merely differ.
+// removeEmptied removes configuration files that lost their content, and reports whether there were any. dpkg reinstalls missing ones
+// (--force-confmiss) but keeps modified ones.
 func (a *apt) removeEmptied(conffiles string) (bool, error) {
 	found := false
 	for line := range strings.Lines(conffiles) {

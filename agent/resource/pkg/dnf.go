@@ -14,7 +14,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// dnf is the manager of Fedora's packages: dnf 4 or dnf 5, which have in common what is used here.
+// dnf manages packages on Fedora, using only what dnf 4 and 5 have in common.
 type dnf struct {
 	host   *host.Host
 	limits limits
@@ -29,7 +29,7 @@ func (d *dnf) triggers() []converge.Trigger {
 	return append(list, converge.Trigger{Kind: converge.OnFile, Name: dnfConf})
 }
 
-// matches takes a version with or without its epoch 0, and with or without its release.
+// matches compares versions. The wanted one may omit the release or spell out epoch 0.
 func (d *dnf) matches(want, have string) bool {
 	if have == "" {
 		return false
@@ -41,7 +41,7 @@ func (d *dnf) matches(want, have string) bool {
 	return strings.HasPrefix(want, "0:") && d.matches(want[2:], have)
 }
 
-// rootArgs direct a program of rpm or dnf to the host's root, where that is not the running system.
+// rootArgs returns the option that points rpm or dnf at the host's root, unless that is /.
 func (d *dnf) rootArgs(flag string) []string {
 	if d.host.Root == "/" || d.host.Root == "" {
 		return nil
@@ -49,10 +49,10 @@ func (d *dnf) rootArgs(flag string) []string {
 	return []string{flag + d.host.Root}
 }
 
-// args of every dnf call.
+// args prepends the options common to all dnf calls.
 func (d *dnf) args(more ...string) []string { return d.argsWith(dnfConf, more...) }
 
-// argsWith are args with another configuration than dnf's own.
+// argsWith is like args with a given configuration file.
 func (d *dnf) argsWith(conf string, more ...string) []string {
 	args := append(d.rootArgs("--installroot="), "-y", "-q", "--setopt=install_weak_deps=False", "--setopt=exit_on_lock=True",
 		"--setopt=timeout=30", "--setopt=retries=3")
@@ -81,7 +81,7 @@ func (d *dnf) read(ctx context.Context) (*installed, error) {
 	return &all, nil
 }
 
-// begin has nothing to ready: dnf takes its lock itself, and Fedora's packages start no services.
+// begin does nothing: dnf takes its own lock, and Fedora's packages start no services.
 func (d *dnf) begin(context.Context) (func() error, error) {
 	return func() error { return nil }, nil
 }
@@ -89,12 +89,12 @@ func (d *dnf) begin(context.Context) (func() error, error) {
 // repair has nothing to do: rpm's database is transactional.
 func (d *dnf) repair(context.Context) error { return nil }
 
-// others names none: dnf says what else it changes only while it does it.
-func (d *dnf) others(context.Context, *change) ([]string, error) { return nil, nil }
+// sideEffects returns nothing, because dnf reports side effects only during the transaction.
+func (d *dnf) sideEffects(context.Context, *change) ([]string, error) { return nil, nil }
 
-// transact installs, then removes: dnf 5 has no command for both, and what cannot be installed must not cost what is there. Only
-// where both cannot be together does removal come first; what was removed then comes back if the other cannot be installed.
-// Held packages that must change are allowed by a configuration for this transaction only, so the holds stay in place.
+// transact installs and then removes, because dnf 5 has no command for both and a failed install must remove nothing. On a conflict it
+// removes first, and reinstalls the removed packages if the install still fails. A temporary configuration lets held packages change
+// while their holds stay in place.
 func (d *dnf) transact(ctx context.Context, c *change) error {
 	conf := dnfConf
 	if len(c.blocked) > 0 {
@@ -149,7 +149,6 @@ func (d *dnf) install(ctx context.Context, conf string, targets []target) error 
 	return d.run(ctx, "change packages", d.argsWith(conf, append([]string{"--refresh"}, specs...)...))
 }
 
-// offers asks dnf for what one repository has.
 func (d *dnf) offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error) {
 	found := make(map[string][]string)
 	args := d.args(append([]string{"repoquery", "--disablerepo=*", "--enablerepo=" + repository.Name, "--setopt=excludepkgs=",
@@ -178,7 +177,7 @@ func (d *dnf) run(ctx context.Context, verb string, args []string) error {
 		return errs.New(errs.Unavailable, "cannot %s: %w", verb, err)
 	}
 	if r.Exit == dnfLocked {
-		return errs.New(errs.Unavailable, "cannot %s: another program holds dnf's lock: %s", verb, command.Tail(r)).WithHint("it is tried again")
+		return errs.New(errs.Unavailable, "cannot %s: another program holds dnf's lock: %s", verb, command.Tail(r)).WithHint("the agent retries")
 	}
 	if r.Exit != 0 {
 		return packager.Classify(verb, r)
@@ -186,5 +185,5 @@ func (d *dnf) run(ctx context.Context, verb string, args []string) error {
 	return nil
 }
 
-// dnfLocked is dnf's exit where another holds its lock and exit_on_lock is set (dnf(8)).
+// dnfLocked is dnf's exit code when its lock is taken and exit_on_lock is set (dnf(8)).
 const dnfLocked = 200

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// dnfConf is read by dnf 4 and by dnf 5 alike; a directory of drop-ins has only dnf 5.
+	// dnfConf is edited directly because dnf 4 has no drop-in directory.
 	dnfConf    = "/etc/dnf/dnf.conf"
 	maxDnfConf = 1 << 20
 	holdMark   = "# Held by provisionr-agent:"
@@ -33,12 +33,12 @@ func (d *dnf) excluded() ([]string, error) {
 	return nil, err
 }
 
-// setHolds writes the option excludepkgs of dnf.conf: what is excluded is not upgraded.
+// setHolds sets excludepkgs in dnf.conf, since excluded packages are not upgraded.
 func (d *dnf) setHolds(_ context.Context, hold, release []string) error {
 	return d.writeHolds(dnfConf, hold, release)
 }
 
-// writeHolds writes dnf.conf, with some packages held besides and others no more, to a path.
+// writeHolds writes dnf.conf with updated holds to path.
 func (d *dnf) writeHolds(path string, hold, release []string) error {
 	content, err := conffile.Read(d.host, dnfConf, maxDnfConf)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -53,8 +53,8 @@ func (d *dnf) writeHolds(path string, hold, release []string) error {
 	return conffile.Apply(d.host, &conffile.File{Path: path, Content: []byte(withHolds(string(content), slices.Compact(held)))})
 }
 
-// withHolds puts our exclusion at the head of the section main. What the file excludes itself stays excluded: of two lines
-// of one option only the last counts, so that its own is set aside in a comment, and brought back when ours goes.
+// withHolds puts the agent's excludepkgs at the top of [main]. Only the last such line counts, so existing exclusions are merged into it
+// and commented out until no holds remain.
 func withHolds(content string, held []string) string {
 	const aside = "#provisionr# "
 	var others []string

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// keepHolds notes which packages are held, before anything is changed: dpkg forgets the hold of a package when it begins to
-// unpack it, also where that fails. What the last transaction did not get to restore stays noted.
+// keepHolds records all holds before a transaction, because dpkg drops a hold when it starts to unpack the package, even if that fails.
+// Holds that an earlier transaction did not restore stay recorded.
 func (p *packages) keepHolds(ctx context.Context) error {
 	in, notes, err := p.state(ctx)
 	if err != nil {
@@ -19,10 +19,10 @@ func (p *packages) keepHolds(ctx context.Context) error {
 	if kept = slices.Compact(kept); slices.Equal(kept, notes.Kept) {
 		return nil
 	}
-	return p.remember(func(n *noted) { n.Kept = kept })
+	return p.updateNotes(func(n *packageNotes) { n.Kept = kept })
 }
 
-// restoreHolds makes the holds again that were noted and are gone, whatever became of the transaction and of its context.
+// restoreHolds reapplies recorded holds that were lost, even if the transaction failed or ctx has ended.
 func (p *packages) restoreHolds(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	in, notes, err := p.state(ctx)
@@ -30,7 +30,7 @@ func (p *packages) restoreHolds(ctx context.Context) error {
 		return err
 	}
 	if len(in.troubles) > 0 {
-		// A dpkg that was killed leaves its status file behind what it did. The next one catches up, whatever it is asked.
+		// A killed dpkg leaves its status file out of date. Running dpkg again updates it.
 		if err := p.manager.setHolds(ctx, nil, nil); err != nil {
 			return err
 		}
@@ -38,11 +38,11 @@ func (p *packages) restoreHolds(ctx context.Context) error {
 			return err
 		}
 	}
-	lost := slices.DeleteFunc(slices.Clone(notes.Kept), func(name string) bool { return in.held[name] || !in.there(name) })
+	lost := slices.DeleteFunc(slices.Clone(notes.Kept), func(name string) bool { return in.held[name] || !in.has(name) })
 	if len(lost) > 0 {
 		if err := p.manager.setHolds(ctx, lost, nil); err != nil {
 			return err
 		}
 	}
-	return p.remember(func(n *noted) { n.Kept = nil })
+	return p.updateNotes(func(n *packageNotes) { n.Kept = nil })
 }

@@ -17,15 +17,14 @@ const (
 	indexAfter = "--on-active=180"
 )
 
-// putOffIndex keeps the transaction from rebuilding man-db's index, which takes longer than all the rest. What it returns
-// allows it again, and has a timer do it later with the processor's and the disk's idle time. The timer does not outlive a
-// boot; man-db's own daily one does the same then.
-func (a *apt) putOffIndex() (func(context.Context) error, error) {
+// deferManIndex stops the transaction from rebuilding man-db's index, which would be its slowest step. The returned function re-enables
+// indexing and schedules it at idle priority. After a reboot, man-db's daily timer does it instead.
+func (a *apt) deferManIndex() (func(context.Context) error, error) {
 	present := conffile.Exists(a.host, manDBFlag)
 	if !present && !conffile.Exists(a.host, manDBSaved) {
 		return func(context.Context) error { return nil }, nil
 	}
-	// The note comes first: after a crash in between, the flag is known to be ours to restore.
+	// Write the marker first, so that the flag is restored after a crash.
 	if err := conffile.Apply(a.host, &conffile.File{Path: manDBSaved}); err != nil {
 		return nil, err
 	}
@@ -38,7 +37,7 @@ func (a *apt) putOffIndex() (func(context.Context) error, error) {
 			return err
 		}
 		if conffile.Exists(a.host, "/run/systemd/system") && a.statusTime() != before {
-			// A timer that waits already is as good, and one that cannot be made leaves it to the daily one.
+			// On failure, either a timer is already pending or the daily one does the work.
 			_, _ = a.host.Commands.Run(ctx, host.Command{Path: "systemd-run", Args: []string{
 				"--quiet", "--collect", "--unit=provisionr-man-db", indexAfter, "-p", "User=man", "-p", "Nice=19",
 				"-p", "CPUSchedulingPolicy=idle", "-p", "IOSchedulingClass=idle", "/usr/bin/mandb", "-pq",

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Interrupts implements converge.Interrupting: a package that is replaced or removed may take along what runs of it, and restart it.
+// Interrupts implements converge.Interrupting: replacing or removing a package may restart or stop its services.
 func (p *packages) Interrupts(ctx context.Context) (string, error) {
 	running, err := p.pool.Running(ctx)
 	if err != nil || running == "" {
@@ -21,7 +21,7 @@ func (p *packages) Interrupts(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := p.locate(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Invalid) {
+	if err := p.chooseVersions(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Invalid) {
 		return "", nil // Apply fails as well, before it changes anything, and says why.
 	} else if err != nil {
 		return "", err
@@ -29,7 +29,7 @@ func (p *packages) Interrupts(ctx context.Context) (string, error) {
 	replaced := c.replaced()
 	if len(replaced) == 0 && len(c.install) > 0 {
 		// Apply reports a package that cannot be installed.
-		if replaced, err = p.manager.others(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
+		if replaced, err = p.manager.sideEffects(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
 			return "", nil
 		}
 	}
@@ -39,8 +39,8 @@ func (p *packages) Interrupts(ctx context.Context) (string, error) {
 	return p.pool.Under(ctx, "change packages", strings.Join(replaced, ", "))
 }
 
-// ApplyRest implements converge.Divisible: it ends what was interrupted, and adds packages that leave all others as they are.
-// With dnf these wait too: what else it changes for them it only says while it does it.
+// ApplyRest implements converge.Divisible. It repairs interrupted transactions and adds packages that change no others. With dnf
+// everything waits, because its side effects are not known in advance.
 func (p *packages) ApplyRest(ctx context.Context) error {
 	if _, ok := p.manager.(*dnf); ok {
 		return nil
@@ -52,14 +52,14 @@ func (p *packages) ApplyRest(ctx context.Context) error {
 	if c = c.additions(); !c.repair && len(c.install) == 0 {
 		return nil
 	}
-	// Asked before anything is readied: this is called again and again while the rest waits.
-	if others, err := p.manager.others(ctx, c); err == nil && len(others) > 0 && !c.repair {
+	// Check before taking the lock, because this runs repeatedly while the machine waits.
+	if others, err := p.manager.sideEffects(ctx, c); err == nil && len(others) > 0 && !c.repair {
 		return nil
 	}
 	return p.apply(ctx, (*change).additions)
 }
 
-// replaced says which packages get another version, or go.
+// replaced describes the packages that change version or are removed.
 func (c *change) replaced() []string {
 	var words []string
 	for _, t := range c.install {
@@ -68,14 +68,14 @@ func (c *change) replaced() []string {
 		}
 	}
 	for _, name := range c.remove {
-		words = append(words, name+" goes")
+		words = append(words, name+" is removed")
 	}
 	return words
 }
 
 // additions returns the part of a change that only adds packages.
 func (c *change) additions() *change {
-	a := &change{repair: c.repair, keep: c.keep, from: make(map[string]string), alone: true}
+	a := &change{repair: c.repair, keep: c.keep, from: make(map[string]string), onlyAdditions: true}
 	for _, t := range c.install {
 		if t.have == "" {
 			a.install = append(a.install, t)
@@ -87,8 +87,8 @@ func (c *change) additions() *change {
 	return a
 }
 
-// others asks apt-get what it would change of what is installed for packages that are new.
-func (a *apt) others(ctx context.Context, c *change) ([]string, error) {
+// sideEffects simulates the transaction with apt-get, unless it is a simple addition.
+func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 	if adds, err := a.resolve(ctx, c.install); err != nil || len(adds) > 0 {
 		return nil, err
 	}
@@ -102,15 +102,15 @@ func (a *apt) others(ctx context.Context, c *change) ([]string, error) {
 	return parseSimulation(string(r.Stdout)), nil
 }
 
-// parseSimulation returns what replaces or removes something of lines as "Inst NAME [OLD] (NEW ARCHIVE [ARCHITECTURE])", where
-// what is new has no OLD, and "Remv NAME [OLD]".
+// parseSimulation describes the replacements and removals in apt-get's output. Lines have the form "Remv NAME [OLD]" or "Inst NAME [OLD]
+// (NEW ARCHIVE [ARCHITECTURE])", without OLD for a new package.
 func parseSimulation(said string) []string {
 	var words []string
 	for line := range strings.Lines(said) {
 		f := strings.Fields(line)
 		switch {
 		case len(f) >= 2 && f[0] == "Remv":
-			words = append(words, f[1]+" goes")
+			words = append(words, f[1]+" is removed")
 		case len(f) >= 4 && f[0] == "Inst" && strings.HasPrefix(f[2], "["):
 			words = append(words, f[1]+" "+strings.Trim(f[2], "[]")+" to "+strings.TrimPrefix(f[3], "("))
 		}

@@ -38,7 +38,7 @@ func TestNothingThatIsThereChangesWithoutATurn(t *testing.T) {
 	}{
 		{"an upgrade and an addition", "db 1 to 2", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "db", Version: "2"}, {Name: "tool"}}},
 		{"an addition that upgrades another", "lib 1 to 2", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "heavy"}}},
-		{"a removal", "lib goes", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "lib", Absent: true}}},
+		{"a removal", "lib is removed", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "lib", Absent: true}}},
 	} {
 		r := wanted(c.want...)
 		if err := r.ApplyRest(t.Context()); err != nil {

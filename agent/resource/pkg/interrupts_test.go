@@ -40,9 +40,9 @@ func TestWhatPackagesInterrupt(t *testing.T) {
 		says string
 	}{
 		{"new", []*agentv1.Package{{Name: "vim"}}, plain, ""},
-		{"new, with others", []*agentv1.Package{{Name: "vim"}}, "Remv nano [7.2-1]\nInst libc6 [2.36-1] (2.36-2 Debian:12/stable [amd64])\n" + plain, under + "libc6 2.36-1 to 2.36-2, nano goes"},
+		{"new, with others", []*agentv1.Package{{Name: "vim"}}, "Remv nano [7.2-1]\nInst libc6 [2.36-1] (2.36-2 Debian:12/stable [amd64])\n" + plain, under + "libc6 2.36-1 to 2.36-2, nano is removed"},
 		{"another version", []*agentv1.Package{{Name: "nano", Version: "7.2-2"}, {Name: "vim"}}, plain, under + "nano 7.2-1 to 7.2-2"},
-		{"removed", []*agentv1.Package{{Name: "nano", Absent: true}}, "", under + "nano goes"},
+		{"removed", []*agentv1.Package{{Name: "nano", Absent: true}}, "", under + "nano is removed"},
 		{"held", []*agentv1.Package{{Name: "nano", Hold: true}}, "", ""},
 	} {
 		m := newMachine(t)

@@ -29,11 +29,11 @@ type journal struct {
 	// Boot is the kernel's id of the boot in which it began.
 	Boot  string    `json:"boot"`
 	Began time.Time `json:"began"`
-	// Packages of the transaction, as far as known before.
+	// Packages lists the transaction's packages, as far as they are known in advance.
 	Packages []string `json:"packages"`
-	// Targets are those of them that were asked for; the others came as dependencies.
+	// Targets lists the requested packages; the rest are dependencies.
 	Targets []string `json:"targets,omitempty"`
-	// Before is dpkg's database as it was, its status first, where dpkg runs without syncing it.
+	// Before is a copy of dpkg's database, status file first. It is set only for an unsynced transaction.
 	Before []converge.SavedFile `json:"before,omitempty"`
 }
 
@@ -68,7 +68,7 @@ func (a *apt) writeJournal(j *journal) error {
 	return conffile.Apply(a.host, &conffile.File{Path: journalPath, Content: content, Mode: 0o600})
 }
 
-// closeJournal makes what was written durable, and forgets the transaction.
+// closeJournal syncs the transaction's writes and removes the journal.
 func (a *apt) closeJournal() error {
 	if err := a.sync(); err != nil {
 		return err
@@ -151,16 +151,16 @@ func (a *apt) readJournal() (*journal, error) {
 	}
 	j := &journal{}
 	if json.Unmarshal(content, j) != nil {
-		// Written by somebody else, or another version: all that is recent is looked at.
+		// The journal is unreadable, so check all recently unpacked packages.
 		return &journal{Began: time.Now().Add(-7 * 24 * time.Hour)}, nil
 	}
 	return j, nil
 }
 
-// configure ends an interrupted transaction as far as dpkg can alone.
+// configure completes as much of an interrupted transaction as dpkg can without apt.
 func (a *apt) configure(ctx context.Context) error {
-	args := append(slices.Clone(forces), "--configure", "-a")
-	err := a.run(ctx, "end the interrupted package transaction", host.Command{Path: "dpkg", Args: args, Timeout: a.limits.configure})
+	args := append(slices.Clone(keepConffiles), "--configure", "-a")
+	err := a.run(ctx, "complete the interrupted package transaction", host.Command{Path: "dpkg", Args: args, Timeout: a.limits.configure})
 	if unfinished, err2 := a.unfinished(); err != nil && err2 == nil && len(unfinished) > 0 {
 		return nil // those are installed again
 	}
@@ -197,7 +197,7 @@ func (a *apt) reinstall(ctx context.Context, names []string) error {
 	args := slices.Concat(packager.Options(ownLock...), []string{"--reinstall", "--allow-downgrades", "--allow-change-held-packages", "--no-install-recommends",
 		"-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold", "-o", "Dpkg::Options::=--force-confmiss", "-f", "install"}, exact)
 	c := host.Command{Path: "apt-get", Args: args, Timeout: a.limits.transaction}
-	if err := a.freshen(ctx); err != nil {
+	if err := a.updateIfStale(ctx); err != nil {
 		return err
 	}
 	if err := a.run(ctx, "install damaged packages again", c); err == nil {

@@ -14,23 +14,23 @@ import (
 
 // offers reads the repository's lists directly, because apt-cache policy does not distinguish archives with the same version.
 func (a *apt) offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error) {
-	if err := a.freshen(ctx); err != nil {
+	if err := a.updateIfStale(ctx); err != nil {
 		return nil, err
 	}
 	found, read := make(map[string][]string), 0
 	for _, list := range listNames(repository) {
 		err := a.scanList(list, names, func(name string, s stanza) { found[name] = append(found[name], s.version()) })
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // of several URIs, or an architecture's alone
+			continue // not every URI and architecture has a list
 		}
 		if err != nil {
-			return nil, fmt.Errorf("cannot read what repository %s has: %w", repository.Name, err)
+			return nil, fmt.Errorf("cannot list the packages of repository %s: %w", repository.Name, err)
 		}
 		read++
 	}
 	if read == 0 {
-		return nil, errs.New(errs.NotFound, "cannot read what repository %s has: apt keeps no list of it in %s", repository.Name, listsDir).
-			WithHint("see with: apt-get update; lists that apt keeps compressed (Acquire::GzipIndexes) are not read")
+		return nil, errs.New(errs.NotFound, "cannot list the packages of repository %s: apt keeps no list of it in %s", repository.Name, listsDir).
+			WithHint("for details, run: apt-get update; lists that apt keeps compressed (Acquire::GzipIndexes) are not read")
 	}
 	for _, versions := range found {
 		slices.SortFunc(versions, func(x, y string) int { return compareVersions(y, x) })
@@ -38,7 +38,7 @@ func (a *apt) offers(ctx context.Context, repository *agentv1.Repository, names 
 	return found, nil
 }
 
-// listNames returns the names that apt gives a repository's lists: the URI without its scheme, slashes as underscores.
+// listNames returns apt's file names for a repository's lists: the URI without its scheme, with underscores for slashes.
 func listNames(r *agentv1.Repository) []string {
 	var names []string
 	for _, uri := range r.Uris {

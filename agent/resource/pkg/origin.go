@@ -21,49 +21,48 @@ const (
 	maxLedger  = 4 << 20
 )
 
-// noted is what the package manager itself does not remember.
-type noted struct {
-	// Holds that we made.
+// packageNotes is the state that the package manager does not track.
+type packageNotes struct {
+	// Holds lists the holds that the agent added.
 	Holds []string `json:"holds,omitempty"`
-	// Kept are all holds, whoever made them, from before a transaction that is under way: see keepHolds.
+	// Kept lists all holds from before the current transaction; see keepHolds.
 	Kept []string `json:"kept,omitempty"`
-	// Origins say by package which version came from which repository: see origin.
+	// Origins maps a package to its version and repository; see origin.
 	Origins map[string]string `json:"origins,omitempty"`
 }
 
-// ledger reads and writes the notes.
+// ledger caches the notes, which only this resource writes.
 type ledger struct {
 	host *host.Host
-	last *noted
+	last *packageNotes
 }
 
-// read returns the notes, which nobody else writes.
-func (l *ledger) read() (*noted, error) {
+func (l *ledger) read() (*packageNotes, error) {
 	if l.last != nil {
 		return l.last, nil
 	}
-	n := &noted{}
+	n := &packageNotes{}
 	content, err := conffile.Read(l.host, ledgerPath, maxLedger)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	// Notes that cannot be read are made again: they only save work.
+	// Corrupt notes are rebuilt.
 	if err == nil && json.Unmarshal(content, n) != nil {
-		n = &noted{}
+		n = &packageNotes{}
 	}
 	l.last = n
 	return n, nil
 }
 
-// remember changes the notes.
-func (p *packages) remember(f func(*noted)) error {
+// updateNotes applies f to a copy of the notes and stores it.
+func (p *packages) updateNotes(f func(*packageNotes)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old, err := p.ledger.read()
 	if err != nil {
 		return err
 	}
-	n := &noted{Holds: slices.Clone(old.Holds), Kept: slices.Clone(old.Kept), Origins: maps.Clone(old.Origins)}
+	n := &packageNotes{Holds: slices.Clone(old.Holds), Kept: slices.Clone(old.Kept), Origins: maps.Clone(old.Origins)}
 	if n.Origins == nil {
 		n.Origins = make(map[string]string)
 	}
@@ -79,15 +78,15 @@ func (p *packages) remember(f func(*noted)) error {
 	return nil
 }
 
-// origin identifies a version of a repository as it is defined now: another definition under its name asks again.
+// origin identifies a version and its repository's definition, so that redefining the repository forces a new check.
 func (p *packages) origin(repository, version string) string {
 	r := p.repositories[repository]
 	sum := sha256.Sum256(fmt.Append(nil, r.GetUris(), r.GetSuites(), r.GetComponents(), r.GetSignedBy(), r.GetSignedByUrl(), r.GetSignedBySha256()))
 	return repository + "@" + hex.EncodeToString(sum[:6]) + "=" + version
 }
 
-// locate finds the versions of packages that must come from a repository. One that is installed in such a version is right.
-func (p *packages) locate(ctx context.Context, c *change) error {
+// chooseVersions picks versions for packages tied to a repository. An installed version is kept if the repository offers it.
+func (p *packages) chooseVersions(ctx context.Context, c *change) error {
 	if len(c.from) == 0 {
 		return nil
 	}
@@ -111,7 +110,7 @@ func (p *packages) locate(ctx context.Context, c *change) error {
 			return err
 		}
 		for _, name := range names {
-			if err := p.choose(c, in, name, repository, offers[name]); err != nil {
+			if err := p.chooseVersion(c, in, name, repository, offers[name]); err != nil {
 				return err
 			}
 		}
@@ -124,8 +123,8 @@ func (p *packages) locate(ctx context.Context, c *change) error {
 	return nil
 }
 
-// choose settles the version of one package.
-func (p *packages) choose(c *change, in *installed, name, repository string, offers []string) error {
+// chooseVersion picks the version of one package from those offered.
+func (p *packages) chooseVersion(c *change, in *installed, name, repository string, offers []string) error {
 	at := slices.IndexFunc(c.install, func(t target) bool { return t.name == name })
 	want := ""
 	if at >= 0 {
@@ -139,14 +138,14 @@ func (p *packages) choose(c *change, in *installed, name, repository string, off
 	}
 	found := slices.IndexFunc(offers, func(v string) bool { return want == "" || p.manager.matches(want, v) })
 	if found < 0 {
-		return errs.New(errs.NotFound, "cannot install %s: repository %s does not have it", join(name, want, ""), repository).
+		return errs.New(errs.NotFound, "cannot install %s: repository %s does not have it", describePackage(name, want, ""), repository).
 			WithHint("it has these versions: %v", offers)
 	}
 	c.install[at].version = offers[found]
 	return nil
 }
 
-// recordOrigins remembers what came from where, and which holds will be ours.
+// recordOrigins records each package's repository and the holds that are about to be added.
 func (p *packages) recordOrigins(ctx context.Context, c *change) error {
 	if len(c.from)+len(c.hold) == 0 {
 		return nil
@@ -155,7 +154,7 @@ func (p *packages) recordOrigins(ctx context.Context, c *change) error {
 	if err != nil {
 		return err
 	}
-	return p.remember(func(n *noted) {
+	return p.updateNotes(func(n *packageNotes) {
 		for name, repository := range c.from {
 			n.Origins[name] = p.origin(repository, in.versions[name])
 		}

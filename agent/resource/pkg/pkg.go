@@ -18,7 +18,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// limits bound how long things may take.
+// limits holds the timeouts.
 type limits struct {
 	update, transaction, configure, lock time.Duration
 }
@@ -27,18 +27,18 @@ var defaultLimits = limits{update: 5 * time.Minute, transaction: 25 * time.Minut
 
 // manager is a package manager.
 type manager interface {
-	// read returns what is installed. It runs a program only where the package manager's database changed.
+	// read returns the installed packages. It runs a program only if the database has changed.
 	read(ctx context.Context) (*installed, error)
-	// begin readies the machine for a transaction, and returns what ends it.
+	// begin prepares for a transaction and returns its cleanup function.
 	begin(ctx context.Context) (end func() error, err error)
-	// repair ends what an interrupted transaction left undone.
+	// repair completes an interrupted transaction.
 	repair(ctx context.Context) error
-	// others says what of the packages that are there would change for those that a change adds. An error of kind errs.NotFound or
-	// errs.Conflict says that they cannot be added as things are. Nothing is changed.
-	others(ctx context.Context, c *change) ([]string, error)
+	// sideEffects describes the installed packages that c's additions would change, without changing any. An errs.NotFound or errs.Conflict
+	// error means that the additions are impossible.
+	sideEffects(ctx context.Context, c *change) ([]string, error)
 	// transact installs and removes.
 	transact(ctx context.Context, c *change) error
-	// setHolds makes and takes away holds of installed packages.
+	// setHolds adds and releases holds on installed packages.
 	setHolds(ctx context.Context, hold, release []string) error
 	// offers returns the versions, newest first, that a repository has of each package.
 	offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error)
@@ -68,7 +68,7 @@ func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 // Dnf reports whether the machine's packages are dnf's; they are apt's otherwise.
 func Dnf(s *desired.State) bool { return s.Machine.GetOs().GetDistribution() == "fedora" }
 
-// wanted returns the pool's packages and the implied ones. What the pool says of a package itself has precedence.
+// wanted returns the pool's packages and the implied ones. The pool's entry for a package takes precedence.
 func wanted(s *desired.State) []*agentv1.Package {
 	want := slices.Clone(s.Pool.GetPackages())
 	imply := func(name string) {
@@ -86,12 +86,12 @@ type packages struct {
 	host    *host.Host
 	manager manager
 	want    []*agentv1.Package
-	// implied are the names of those that other resources need.
+	// implied names the packages that other resources need.
 	implied      []string
 	pool         *starts.Pool
 	repositories map[string]*agentv1.Repository
 
-	// mu guards what read caches: proofs may check while the runner does.
+	// mu guards the caches, because proofs and the runner may call Check concurrently.
 	mu     sync.Mutex
 	ledger ledger
 }
@@ -99,7 +99,7 @@ type packages struct {
 // Name implements converge.Resource.
 func (p *packages) Name() string { return "package/all" }
 
-// After implements converge.Ordered: sources and the way to them come first; maintainer scripts want the host's name.
+// After implements converge.Ordered: sources must be reachable, and maintainer scripts need the host name.
 func (p *packages) After() []string {
 	return []string{"proxy", "repository", "resolver", "hosts/hostname"}
 }
@@ -124,8 +124,8 @@ func (p *packages) compare(ctx context.Context) (*change, error) {
 	return p.diff(in, notes), nil
 }
 
-// state returns what is installed, and what is noted of it.
-func (p *packages) state(ctx context.Context) (*installed, *noted, error) {
+// state returns the installed packages and the agent's notes.
+func (p *packages) state(ctx context.Context) (*installed, *packageNotes, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in, err := p.manager.read(ctx)
@@ -141,7 +141,7 @@ func (p *packages) Apply(ctx context.Context) error {
 	return p.apply(ctx, func(c *change) *change { return c })
 }
 
-// apply carries out a part of what differs.
+// apply applies the portion of the required change that part selects.
 func (p *packages) apply(ctx context.Context, part func(*change) *change) (err error) {
 	end, err := p.manager.begin(ctx)
 	if err != nil {
@@ -165,15 +165,15 @@ func (p *packages) apply(ctx context.Context, part func(*change) *change) (err e
 		}
 	}
 	c = part(c)
-	if err := p.locate(ctx, c); err != nil {
+	if err := p.chooseVersions(ctx, c); err != nil {
 		return err
 	}
-	return p.carryOut(ctx, c)
+	return p.applyChange(ctx, c)
 }
 
-// protect adds the packages that nobody listed, as that of the firewall, where what is listed is refused: the machine must not go
-// without them for a name that is misspelt.
-func (p *packages) protect(ctx context.Context, c *change, cause error) error {
+// installImplied installs only the implied packages after a transaction was rejected, so that a misspelt name does not leave the machine without
+// a firewall.
+func (p *packages) installImplied(ctx context.Context, c *change, cause error) error {
 	alone := &change{keep: c.keep}
 	for _, t := range c.install {
 		if slices.Contains(p.implied, t.name) && t.have == "" {
@@ -187,11 +187,11 @@ func (p *packages) protect(ctx context.Context, c *change, cause error) error {
 	return p.manager.transact(ctx, alone)
 }
 
-// carryOut applies the planned change.
-func (p *packages) carryOut(ctx context.Context, c *change) error {
+// applyChange applies the planned change.
+func (p *packages) applyChange(ctx context.Context, c *change) error {
 	if len(c.install)+len(c.remove) > 0 {
 		if err := p.manager.transact(ctx, c); err != nil {
-			return errors.Join(err, p.protect(ctx, c, err))
+			return errors.Join(err, p.installImplied(ctx, c, err))
 		}
 	}
 	if err := p.recordOrigins(ctx, c); err != nil {
@@ -201,12 +201,12 @@ func (p *packages) carryOut(ctx context.Context, c *change) error {
 		return nil
 	}
 	released := func(name string) bool { return slices.Contains(c.release, name) }
-	// What is released is not to be restored, should the agent die in between.
-	if err := p.remember(func(n *noted) { n.Kept = slices.DeleteFunc(n.Kept, released) }); err != nil {
+	// Update the notes first, so that a crash does not restore the released holds.
+	if err := p.updateNotes(func(n *packageNotes) { n.Kept = slices.DeleteFunc(n.Kept, released) }); err != nil {
 		return err
 	}
 	if err := p.manager.setHolds(ctx, c.hold, c.release); err != nil {
 		return err
 	}
-	return p.remember(func(n *noted) { n.Holds = slices.DeleteFunc(n.Holds, released) })
+	return p.updateNotes(func(n *packageNotes) { n.Holds = slices.DeleteFunc(n.Holds, released) })
 }

@@ -69,7 +69,7 @@ func TestDiff(t *testing.T) {
 		if c.interrupted {
 			in.troubles = append(in.troubles, "dpkg was interrupted")
 		}
-		got := p.diff(in, &noted{})
+		got := p.diff(in, &packageNotes{})
 		var targets []string
 		for _, t := range got.install {
 			targets = append(targets, strings.TrimSuffix(t.name+"="+t.version, "="))
@@ -201,7 +201,7 @@ func TestOneTransaction(t *testing.T) {
 	if diff := cmp.Diff([]string{"install vim curl"}, m.verbs()); diff != "" {
 		t.Error(diff)
 	}
-	if leftover(&m.host) {
+	if hasStalePolicy(&m.host) {
 		t.Error("the policy stayed")
 	}
 	m.commands.Reset()
@@ -284,7 +284,7 @@ func TestFailuresAreNamed(t *testing.T) {
 		if want != errs.Internal && errs.HintOf(err) == "" {
 			t.Errorf("%s: no hint", stderr)
 		}
-		if leftover(&m.host) {
+		if hasStalePolicy(&m.host) {
 			t.Errorf("%s: the policy stayed", stderr)
 		}
 	}
@@ -293,7 +293,7 @@ func TestFailuresAreNamed(t *testing.T) {
 func TestAfterACrash(t *testing.T) {
 	m := newMachine(t)
 	m.write(policyPath, "#!/bin/sh\n# of the admin\nexit 0\n")
-	if _, err := deny(&m.host); err != nil { // and never taken away
+	if _, err := denyServices(&m.host); err != nil { // and never taken away
 		t.Fatal(err)
 	}
 	m.write(updatesPath+"/0001", "")
@@ -332,7 +332,7 @@ func TestPolicyOfTheAdmin(t *testing.T) {
 	if err := allowServices(&m.host); err != nil {
 		t.Fatal(err)
 	}
-	if leftover(&m.host) || !strings.Contains(m.read(policyPath), "of the admin") {
+	if hasStalePolicy(&m.host) || !strings.Contains(m.read(policyPath), "of the admin") {
 		t.Error("it is not as it was")
 	}
 }

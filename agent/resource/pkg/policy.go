@@ -14,20 +14,20 @@ import (
 
 const (
 	policyPath = "/usr/sbin/policy-rc.d"
-	// policySaved is where a policy of somebody else waits during a transaction.
+	// policySaved holds the administrator's policy during a transaction.
 	policySaved = "/usr/sbin/policy-rc.d.provisionr-saved"
 	// ranDir holds a file for each unit that ran and was stopped by the present transaction.
 	ranDir = "/run/provisionr-agent/ran"
-	// deniedDir holds a file for each unit of a new package that was not started: see daemons. A boot forgets them, and starts
-	// the units. What an upgrade would restart, although it does not run, is not among them.
+	// deniedDir has a file for each unit whose start was denied; see daemons. A reboot clears it and starts the units. Denied restarts of
+	// stopped units are not recorded.
 	deniedDir    = "/run/provisionr-agent/denied"
 	policyMarker = "# provisionr-agent: services stay down during a package transaction"
 )
 
-// policy denies (exit 101) whatever would start a unit that did not run before; a unit that a package stops in its upgrade
-// may start again. See /usr/share/doc/init-system-helpers/README.policy-rc.d.gz. Where one of
-// several units is denied, deb-systemd-invoke asks for no further one and does nothing to any. They are in its command line, which is
-// the parent's or, by way of a shell, the grandparent's: those to start are noted, and of those to restart the ones that run are.
+// policy denies (exit 101) starting a unit that was not running; a unit that a package stops for its upgrade may start again. See
+// /usr/share/doc/init-system-helpers/README.policy-rc.d.gz. If one of several units is denied, deb-systemd-invoke skips them all. The
+// script therefore reads the units from its parent's or grandparent's command line, records those to start, and restarts those that are
+// running.
 const policy = `#!/bin/sh
 ` + policyMarker + `
 ran=` + ranDir + `
@@ -64,28 +64,28 @@ func policyIsOurs(h *host.Host) (bool, error) {
 	return strings.Contains(string(content), policyMarker), err
 }
 
-// leftover reports whether a transaction ended without taking its policy away.
-func leftover(h *host.Host) bool {
+// hasStalePolicy reports whether an interrupted transaction left its policy behind.
+func hasStalePolicy(h *host.Host) bool {
 	mine, err := policyIsOurs(h)
 	return mine || err == nil && conffile.Exists(h, policySaved)
 }
 
-// deny puts our policy in place and returns what takes it away again.
-func deny(h *host.Host) (allow func() error, err error) {
+// denyServices installs the agent's policy and returns a function that removes it.
+func denyServices(h *host.Host) (allow func() error, err error) {
 	mine, err := policyIsOurs(h)
 	if err != nil {
-		return nil, fmt.Errorf("cannot keep services down: %w", err)
+		return nil, fmt.Errorf("cannot block service starts: %w", err)
 	}
 	if !mine && conffile.Exists(h, policyPath) {
 		if err := keepPolicy(h); err != nil {
-			return nil, fmt.Errorf("cannot keep services down: %w", err)
+			return nil, fmt.Errorf("cannot block service starts: %w", err)
 		}
 	}
 	if err := forgetRan(h); err != nil {
-		return nil, fmt.Errorf("cannot keep services down: %w", err)
+		return nil, fmt.Errorf("cannot block service starts: %w", err)
 	}
 	if err := conffile.Apply(h, &conffile.File{Path: policyPath, Content: []byte(policy), Mode: 0o755}); err != nil {
-		return nil, fmt.Errorf("cannot keep services down: %w", err)
+		return nil, fmt.Errorf("cannot block service starts: %w", err)
 	}
 	return func() error { return allowServices(h) }, nil
 }
@@ -103,7 +103,7 @@ func forgetRan(h *host.Host) error {
 	return dir.RemoveAll(base)
 }
 
-// allowServices restores what was before deny. It is safe to repeat, also after a crash.
+// allowServices restores the original policy. It is idempotent, even after a crash.
 func allowServices(h *host.Host) error {
 	mine, err := policyIsOurs(h)
 	switch {
@@ -113,7 +113,7 @@ func allowServices(h *host.Host) error {
 			if err := dir.Rename(path.Base(policySaved), path.Base(policyPath)); err != nil {
 				return err
 			}
-			return forget(dir) // two names of one file are left as they are by a rename
+			return removeSavedPolicy(dir) // rename does nothing if both names link to the same file
 		})
 	case mine:
 		err = conffile.Remove(h, policyPath)
@@ -124,18 +124,17 @@ func allowServices(h *host.Host) error {
 	return nil
 }
 
-// keepPolicy gives the present policy a second name: it is in force until ours takes its place.
+// keepPolicy saves the current policy as a hard link, so that it stays in force until it is replaced.
 func keepPolicy(h *host.Host) error {
 	return inPolicyDir(h, func(dir *os.Root) error {
-		if err := forget(dir); err != nil {
+		if err := removeSavedPolicy(dir); err != nil {
 			return err
 		}
 		return dir.Link(path.Base(policyPath), path.Base(policySaved))
 	})
 }
 
-// forget removes what keepPolicy made.
-func forget(dir *os.Root) error {
+func removeSavedPolicy(dir *os.Root) error {
 	if err := dir.Remove(path.Base(policySaved)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -90,7 +90,7 @@ func (a *apt) candidates(lists []string, versions map[string]string) ([]stanza, 
 	return best, nil
 }
 
-// plainLists returns the lists of signed archives where nothing but versions decides between them; else none.
+// plainLists returns the package lists, provided that all are signed and apt would choose between them by version alone.
 func (a *apt) plainLists() ([]string, error) {
 	if names, err := conffile.List(a.host, "/etc/apt/preferences.d", "*"); err != nil || len(names) > 0 {
 		return nil, err
@@ -127,8 +127,8 @@ func (a *apt) plainLists() ([]string, error) {
 	return lists, nil
 }
 
-// release finds the Release file that a list belongs to: the longest whose name begins the list's. It says whether that is
-// signed, and whether its packages are installed without being asked for by release (NotAutomatic).
+// release inspects a list's Release file, the one with the longest matching name prefix. It reports whether the file is signed and
+// whether it is plain, that is, not marked NotAutomatic.
 func (a *apt) release(names []string, list string) (signed, plain bool, err error) {
 	var file, prefix string
 	for _, name := range names {

@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	dpkgDir     = "/var/lib/dpkg"
-	triggersDir = dpkgDir + "/triggers"
-	choicesDir  = dpkgDir + "/alternatives"
+	dpkgDir         = "/var/lib/dpkg"
+	triggersDir     = dpkgDir + "/triggers"
+	alternativesDir = dpkgDir + "/alternatives"
 	// pendingPath lists pending triggers. It may be empty.
 	pendingPath = triggersDir + "/Unincorp"
 	// maxCopied bounds the status file of which the journal keeps a copy.
 	maxCopied = 8 << 20
 )
 
-// mayLeaveUnsynced reports whether dpkg may run without syncing anything. A first transaction may, on file systems that write
-// a file out before they rename it over another: what a power cut can tear then is what the transaction itself brought.
+// mayLeaveUnsynced reports whether dpkg may skip all syncs. That holds for the first transaction on file systems that write a file's data
+// before renaming it over another, where a power cut can damage only new files.
 func (a *apt) mayLeaveUnsynced() bool {
 	if conffile.Exists(a.host, settledPath) {
 		return false
@@ -46,15 +46,15 @@ func (a *apt) mayLeaveUnsynced() bool {
 	return true
 }
 
-// saveDatabase returns what dpkg's database is before packages are added, except for what it has of each package. It returns
-// nothing where that would be too much to keep, or is not what it should be: dpkg had better sync then.
+// saveDatabase copies dpkg's database, except the per-package files. It returns nil if the database is too large or unreadable, in which
+// case dpkg must sync.
 func (a *apt) saveDatabase() []converge.SavedFile {
 	content, err := conffile.Read(a.host, statusPath, maxCopied)
 	if err != nil || len(content) > maxCopied {
 		return nil
 	}
 	names := []string{dpkgDir + "/diversions", dpkgDir + "/statoverride", pendingPath}
-	for _, dir := range []string{triggersDir, choicesDir} {
+	for _, dir := range []string{triggersDir, alternativesDir} {
 		found, err := conffile.List(a.host, dir, "*")
 		if err != nil {
 			return nil
@@ -81,7 +81,7 @@ func intact(content []byte) bool {
 	return bytes.HasSuffix(content, []byte("\n")) && bytes.IndexByte(content, 0) < 0
 }
 
-// infoFiles returns the paths of what dpkg has of a package, for whichever architecture.
+// infoFiles returns the paths of dpkg's control files for a package, for all architectures.
 func (a *apt) infoFiles(name string) ([]string, error) {
 	found, err := conffile.List(a.host, infoDir, name+"[.:]*")
 	files := found[:0]
@@ -105,7 +105,7 @@ func (a *apt) rollBack(j *journal) error {
 		}
 		gone = append(gone, files...)
 	}
-	for _, dir := range []string{updatesPath, triggersDir, choicesDir} {
+	for _, dir := range []string{updatesPath, triggersDir, alternativesDir} {
 		files, err := conffile.List(a.host, dir, "*")
 		if err != nil {
 			return err
@@ -119,7 +119,7 @@ func (a *apt) rollBack(j *journal) error {
 			if err != nil {
 				return err
 			}
-			if dir != choicesDir || !intact(content) {
+			if dir != alternativesDir || !intact(content) {
 				gone = append(gone, file)
 			}
 		}

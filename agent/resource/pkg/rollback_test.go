@@ -25,11 +25,11 @@ func beginUnsynced(a *apt) error {
 func TestTorn(t *testing.T) {
 	const added = "\nPackage: vim\nStatus: install ok installed\nVersion: 1\n"
 	before := map[string]string{
-		statusPath: statusFile, dpkgDir + "/diversions": "/a\n/a.real\nx\n", triggersDir + "/File": "/usr/lib libc\n", choicesDir + "/editor": "auto\n/usr/bin/editor\n",
+		statusPath: statusFile, dpkgDir + "/diversions": "/a\n/a.real\nx\n", triggersDir + "/File": "/usr/lib libc\n", alternativesDir + "/editor": "auto\n/usr/bin/editor\n",
 	}
 	after := map[string]string{
 		statusPath: statusFile + added, triggersDir + "/File": "/usr/lib libc\n/usr/share vim\n", triggersDir + "/of-vim": "vim\n", pendingPath: "", updatesPath + "/0001": "Package: vim\nStatus: install ok installed\n",
-		choicesDir + "/vi": "auto\n/usr/bin/vi\n", infoDir + "/vim.list": "/.\n/usr/bin/vim\n", infoDir + "/vim.postinst": "#!/bin/sh\n", infoDir + "/vim:amd64.md5sums": "",
+		alternativesDir + "/vi": "auto\n/usr/bin/vi\n", infoDir + "/vim.list": "/.\n/usr/bin/vim\n", infoDir + "/vim.postinst": "#!/bin/sh\n", infoDir + "/vim:amd64.md5sums": "",
 		infoDir + "/vim.tiny.list": "/.\n", infoDir + "/vim-runtime.list": "/.\n",
 	}
 	for _, c := range []struct {
@@ -51,7 +51,7 @@ func TestTorn(t *testing.T) {
 		{"script zeroed", infoDir + "/vim.postinst", "\x00\x00", true},
 		{"diversions emptied", dpkgDir + "/diversions", "", true},
 		{"triggers gone", triggersDir + "/File", "gone", true},
-		{"alternative zeroed", choicesDir + "/editor", "\x00", true},
+		{"alternative zeroed", alternativesDir + "/editor", "\x00", true},
 		{"pending triggers emptied", pendingPath, "", true},
 		{"another package's", infoDir + "/vim-runtime.list", "", true},
 	} {
@@ -93,7 +93,7 @@ func TestTorn(t *testing.T) {
 			for name := range after {
 				_, err := os.Stat(m.path(name))
 				_, was := before[name]
-				if stays := was || name == choicesDir+"/vi" || strings.Contains(name, "vim.tiny") || strings.Contains(name, "-runtime"); (err == nil) != stays {
+				if stays := was || name == alternativesDir+"/vi" || strings.Contains(name, "vim.tiny") || strings.Contains(name, "-runtime"); (err == nil) != stays {
 					t.Errorf("%s: %s: %v", c.name, name, err)
 				}
 			}

@@ -21,20 +21,19 @@ const (
 	maxRPMCopy = 16 << 20
 )
 
-// rpmDirs are where rpm keeps its database; rpmFiles are its files in the forms that it had (sqlite, ndb, Berkeley).
+// rpm's database directories, and the files of its sqlite, ndb and Berkeley DB formats.
 var (
 	rpmDirs  = []string{"/usr/lib/sysimage/rpm", "/var/lib/rpm"}
 	rpmFiles = []string{"rpmdb.sqlite", "rpmdb.sqlite-wal", "Packages.db", "Packages"}
 )
 
-// rpmDB is what rpm said last.
+// rpmDB caches the parsed output of rpm.
 type rpmDB struct {
 	key  string
 	last *installed
 }
 
-// packages returns what rpm's database holds. Rpm is asked only where the database changed; what it says is kept on disk, so
-// that a new agent need not ask either.
+// packages returns the installed packages. It runs rpm only if the database has changed, and caches the output across restarts.
 func (d *dnf) packages(ctx context.Context) (*installed, error) {
 	key, err := d.key()
 	if err != nil {
@@ -55,7 +54,7 @@ func (d *dnf) packages(ctx context.Context) (*installed, error) {
 		if rest, err = d.queryRPM(ctx); err != nil {
 			return nil, err
 		}
-		// Reading may have touched the database: sqlite folds its log in.
+		// The query may have changed the database files through an sqlite checkpoint.
 		if key, err = d.key(); err != nil {
 			return nil, err
 		}
@@ -68,7 +67,7 @@ func (d *dnf) packages(ctx context.Context) (*installed, error) {
 	return d.db.last, nil
 }
 
-// queryRPM runs rpm. Its output is longer than what a Result keeps, and goes through a file.
+// queryRPM lists the packages. The output is too long for a host.Result, so it goes through a file.
 func (d *dnf) queryRPM(ctx context.Context) ([]byte, error) {
 	const raw = conffile.StateDir + "/rpm-query"
 	if err := d.host.MkdirAll(conffile.StateDir, 0o700); err != nil {
@@ -134,7 +133,7 @@ func parseRPM(content []byte) *installed {
 				in.versions[f[0]] = strings.TrimPrefix(f[1], "0:")
 			}
 			for name := range strings.FieldsSeq(f[2]) {
-				// Names of files, libraries and modules are no packages.
+				// Skip provided files, libraries and modules.
 				if !strings.ContainsAny(name, "/()") {
 					in.provided[name] = true
 				}

@@ -18,7 +18,7 @@ const (
 	maxStatus = 64 << 20
 )
 
-// status reads the status file, again only when it changed.
+// status caches dpkg's status file until it changes.
 type status struct {
 	host *host.Host
 	stat syscall.Stat_t

@@ -22,15 +22,15 @@ func splitVersion(v string) (epoch, upstream, revision string) {
 	return epoch, v, ""
 }
 
-// comparePart compares stretches of non-digits and of digits in turn.
+// comparePart compares alternating runs of non-digits and digits.
 func comparePart(a, b string) int {
 	for a != "" || b != "" {
-		i, j := stretch(a, false), stretch(b, false)
+		i, j := runLength(a, false), runLength(b, false)
 		if c := compareWords(a[:i], b[:j]); c != 0 {
 			return c
 		}
 		a, b = a[i:], b[j:]
-		i, j = stretch(a, true), stretch(b, true)
+		i, j = runLength(a, true), runLength(b, true)
 		if c := compareNumbers(a[:i], b[:j]); c != 0 {
 			return c
 		}
@@ -39,7 +39,7 @@ func comparePart(a, b string) int {
 	return 0
 }
 
-func stretch(s string, digits bool) int {
+func runLength(s string, digits bool) int {
 	i := 0
 	for i < len(s) && (s[i] >= '0' && s[i] <= '9') == digits {
 		i++
@@ -52,7 +52,7 @@ func compareNumbers(a, b string) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
 }
 
-// compareWords: a tilde is before the end, letters are before all other characters.
+// compareWords: sorts a tilde before the end of the string, and letters before all other characters.
 func compareWords(a, b string) int {
 	for i := range max(len(a), len(b)) {
 		if c := cmp.Compare(weight(a, i), weight(b, i)); c != 0 {

@@ -44,7 +44,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return []converge.Resource{p}
 }
 
-// file does not show its content where the proxy's address has a password in it.
+// file returns a desired file. Its diff is hidden if the proxy URL contains a password.
 func (p *proxy) file(path string, present bool, content string) conffile.File {
 	if !present {
 		return conffile.File{Path: path, Absent: true}
@@ -56,7 +56,7 @@ func (p *proxy) file(path string, present bool, content string) conffile.File {
 	return f
 }
 
-// noProxy is what is reached directly: the machine itself, the network's list, and the servers' own names.
+// noProxy returns the destinations that bypass the proxy: loopback, the machine's network and domain, and the configured list.
 func noProxy(m *agentv1.MachineComponent) []string {
 	list := []string{"localhost", "127.0.0.1", "::1"}
 	if m.GetCidr() != "" {
@@ -73,7 +73,7 @@ func noProxy(m *agentv1.MachineComponent) []string {
 	return list
 }
 
-// environment in both spellings: programs disagree on which they read.
+// environment returns the variables in lower and upper case, because programs differ in which they read.
 func environment(url string, none []string) []string {
 	var vars []string
 	for _, v := range [][2]string{{"http_proxy", url}, {"https_proxy", url}, {"no_proxy", strings.Join(none, ",")}} {
@@ -168,7 +168,7 @@ func (p *proxy) Apply(ctx context.Context) error {
 	return conffile.Apply(p.host, &f)
 }
 
-// dnfConf returns dnf.conf as it is, and as it should be: with the proxy in a line below our mark in the section main.
+// dnfConf returns the current and desired dnf.conf. The proxy goes below a marker in [main].
 func (p *proxy) dnfConf() (is, want string, err error) {
 	content, err := conffile.Read(p.host, dnfPath, maxDnf)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -17,7 +17,7 @@ const (
 	// daily update does not report failures.
 	askEvery  = 24 * time.Hour
 	askSpread = 6 * time.Hour
-	// askAgain is how long a refusal stands while the sources stay as they are.
+	// askAgain is the retry interval after apt rejects unchanged sources.
 	askAgain = 10 * time.Minute
 )
 
@@ -42,12 +42,12 @@ func (a *archives) After() []string { return []string{"proxy", "repository", "pa
 
 // Check implements converge.Resource.
 func (a *archives) Check(context.Context) (converge.Diff, error) {
-	why, _, err := a.open()
+	why, _, err := a.updateReason()
 	return converge.Diff{Text: why}, err
 }
 
-// open says what is not known of the sources, or wrong with them, and what apt said last.
-func (a *archives) open() (string, packager.Answer, error) {
+// updateReason returns why an update is needed, or "", and the result of the last one.
+func (a *archives) updateReason() (string, packager.Answer, error) {
 	last, err := packager.Asked(a.host)
 	if err != nil {
 		return "", last, err
@@ -57,7 +57,7 @@ func (a *archives) open() (string, packager.Answer, error) {
 	case err != nil:
 		return "", last, err
 	case last.At.IsZero():
-		return "apt has not been asked for its sources yet", last, nil
+		return "apt has not checked its sources yet", last, nil
 	case stale:
 		return "apt has not read every source since one changed", last, nil
 	case last.Refusal != "":
@@ -68,9 +68,9 @@ func (a *archives) open() (string, packager.Answer, error) {
 	return "", last, nil
 }
 
-// Apply implements converge.Resource. That an archive is away for a while is no difference: what was read of it counts.
+// Apply implements converge.Resource. A temporarily unreachable archive is not an error if its lists were fetched before.
 func (a *archives) Apply(ctx context.Context) error {
-	why, last, err := a.open()
+	why, last, err := a.updateReason()
 	if err != nil || why == "" {
 		return err
 	}
@@ -78,7 +78,7 @@ func (a *archives) Apply(ctx context.Context) error {
 		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("the agent retries within %s; to try now, run: apt-get update", askAgain)
 	}
 	err = packager.Update(ctx, a.host, trialTimeout)
-	if still, _, err2 := a.open(); err2 == nil && still == "" {
+	if still, _, err2 := a.updateReason(); err2 == nil && still == "" {
 		return nil
 	}
 	return err

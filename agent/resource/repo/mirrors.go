@@ -24,18 +24,18 @@ const (
 	maxFile   = 1 << 20
 )
 
-// saved is a source of the system as it was, and the hash of what we made of it.
+// saved holds a source's original content and the hash of its rewritten form.
 type saved struct {
 	Original string `json:"original"`
 	Written  string `json:"written"`
 }
 
-// mirrors sends the system's own sources to the network's mirrors.
+// mirrors points the system's sources at the network's mirrors.
 type mirrors struct {
 	host   *host.Host
 	layout layout
-	// by is what the beginning of a URI becomes.
-	by map[string]string
+	// prefixes maps URI prefixes to their replacements.
+	prefixes map[string]string
 }
 
 // edit is a pending change to a file.
@@ -64,8 +64,8 @@ func (m *mirrors) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(diffs...)}, err
 }
 
-// Apply implements converge.Resource. What was there is written down before it is changed. Nothing is where apt could read no
-// source afterwards, as when two archives with different keys get one mirror.
+// Apply implements converge.Resource. It saves the originals first. It changes nothing if apt would reject the result, as when two
+// archives with different keys share a mirror.
 func (m *mirrors) Apply(ctx context.Context) error {
 	edits, keep, err := m.plan()
 	if err != nil {
@@ -73,14 +73,14 @@ func (m *mirrors) Apply(ctx context.Context) error {
 	}
 	var files []file
 	for _, e := range edits {
-		// Sources with a password in them may not be for everybody to read.
+		// Keep the mode, because sources may contain passwords.
 		f, err := conffile.Edited(m.host, e.path, []byte(e.after))
 		if err != nil {
 			return err
 		}
 		files = append(files, f)
 	}
-	if err := together(ctx, m.host, m.layout, files); err != nil {
+	if err := testTogether(ctx, m.host, m.layout, files); err != nil {
 		return errs.New(errs.KindOf(err), "the system's sources stay as they were, without the network's package mirrors: %w", err).WithHint("%s", errs.HintOf(err))
 	}
 	content, err := json.Marshal(keep)
@@ -105,10 +105,10 @@ func (m *mirrors) Apply(ctx context.Context) error {
 	return conffile.Apply(m.host, &note)
 }
 
-// plan returns what to change, and what to keep of what was there.
+// plan returns the required edits and the originals to save.
 func (m *mirrors) plan() ([]edit, map[string]saved, error) {
 	was, err := m.saved()
-	if err != nil || len(was) == 0 && len(m.by) == 0 {
+	if err != nil || len(was) == 0 && len(m.prefixes) == 0 {
 		return nil, nil, err
 	}
 	paths, err := m.files()
@@ -184,9 +184,9 @@ func (m *mirrors) files() ([]string, error) {
 	return paths, nil
 }
 
-// rewrite changes the URIs of a file: words of lines that are no comments, and values of options.
+// rewrite replaces URI prefixes in all lines except comments.
 func (m *mirrors) rewrite(text string) string {
-	keys := slices.SortedFunc(maps.Keys(m.by), func(a, b string) int { return len(b) - len(a) })
+	keys := slices.SortedFunc(maps.Keys(m.prefixes), func(a, b string) int { return len(b) - len(a) })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(strings.TrimSpace(line), "#") {
@@ -206,12 +206,12 @@ func (m *mirrors) rewrite(text string) string {
 	return b.String()
 }
 
-// uri returns what a word becomes. Keys come longest first, and mean whole elements of a path.
+// uri replaces the first key that matches whole path elements at the start of word. Keys must be sorted longest first.
 func (m *mirrors) uri(word string, keys []string) string {
 	for _, key := range keys {
 		rest, ok := strings.CutPrefix(word, key)
 		if ok && (rest == "" || strings.HasSuffix(key, "/") || rest[0] == '/') {
-			return m.by[key] + rest
+			return m.prefixes[key] + rest
 		}
 	}
 	return word

@@ -22,7 +22,7 @@ import (
 
 const (
 	header = "# Managed by provisionr-agent.\n"
-	// maxSource bounds what is read of a sources file to see whose it is.
+	// maxSource bounds how much of a source is read to check its header.
 	maxSource = 4 << 10
 	// maxKey bounds a key that is fetched: some with many certifications have 100 KiB.
 	maxKey     = 1 << 20
@@ -40,15 +40,14 @@ var (
 	dnfLayout = layout{"dnf", "/etc/yum.repos.d", ".repo", "/etc/pki/rpm-gpg"}
 )
 
-// New returns one resource for all repositories, one for the mirrors and, where there are repositories of apt, one that has apt
-// read them.
+// New returns resources for the repositories and the mirrors, and one that updates apt's lists if the pool has repositories.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	l := aptLayout
 	if s.Machine.GetOs().GetDistribution() == "fedora" {
 		l = dnfLayout
 	}
 	client, err := fetch.New(s.Machine)
-	m := &mirrors{host: h, layout: l, by: s.Machine.GetPackageMirrors()}
+	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, broken: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
 	if len(r.repos) > 0 && l.name == aptLayout.name {
@@ -57,8 +56,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return list
 }
 
-// renderDnf returns a section of dnf.conf(5). Packages are always signed; lists says that the repository signs its metadata as well,
-// which few do.
+// renderDnf renders a .repo file (dnf.conf(5)). Package signatures are always checked, and metadata signatures if lists is set.
 func renderDnf(repo *agentv1.Repository, key string, lists bool) []byte {
 	signed := map[bool]string{true: "1", false: "0"}[lists]
 	return []byte(header + "[" + repo.Name + "]\nname=" + repo.Name + "\nbaseurl=" + strings.Join(repo.Uris, " ") +
@@ -72,7 +70,7 @@ type sources struct {
 	mirrors *mirrors
 	client  *fetch.Client
 	broken  error
-	// keys by repository, as far as known: those given by URL are read from the disk or fetched.
+	// keys caches keys by repository. Those given by URL are absent until read from disk or fetched.
 	keys map[string][]byte
 	// wanted are the repositories whose keys are known; set has their files, and those to be removed.
 	wanted []*wanted
@@ -86,9 +84,9 @@ type wanted struct {
 	// key and source are its files; shared are keys of other repositories that it needs as well.
 	key, source conffile.File
 	shared      []conffile.File
-	// beside is another file that reads an archive of it.
+	// beside is another source file for the same archive, if any.
 	beside string
-	// err is why it cannot be.
+	// err is why the repository cannot be installed.
 	err error
 }
 
@@ -127,8 +125,8 @@ func (r *sources) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(lines, text)...)}, err
 }
 
-// Apply implements converge.Resource. What changed makes the package resource read the archives' lists again. A key that
-// cannot be had, and an archive that cannot be read, holds up its own repository only.
+// Apply implements converge.Resource. An unavailable key or archive blocks only its own repository. After a change, the package resource
+// updates the lists.
 func (r *sources) Apply(ctx context.Context) error {
 	if r.broken != nil {
 		return r.broken
@@ -163,13 +161,12 @@ func (r *sources) keyPath(name string, key []byte) string {
 	return r.layout.keys + "/" + keyPrefix + name + ending
 }
 
-// refresh looks for keys on the disk, for what else reads the archives, and for stale files of ours, which it adds to the set as
-// absent ones.
+// refresh recomputes the desired files, including stale ones to remove, from the keys and sources on disk.
 func (r *sources) refresh() error {
-	if err := r.foreign(); err != nil {
+	if err := r.checkNameConflicts(); err != nil {
 		return err
 	}
-	if err := r.want(); err != nil {
+	if err := r.renderWanted(); err != nil {
 		return err
 	}
 	var files []conffile.File
@@ -192,13 +189,13 @@ func (r *sources) refresh() error {
 	return nil
 }
 
-// want decides on the files of the repositories whose keys are known.
-func (r *sources) want() error {
+// renderWanted renders the files of the repositories whose keys are known.
+func (r *sources) renderWanted() error {
 	r.wanted = nil
-	var others []reading
+	var others []aptSource
 	if len(r.repos) > 0 && r.layout.name == aptLayout.name {
 		var err error
-		if others, err = r.readings(); err != nil {
+		if others, err = r.foreignSources(); err != nil {
 			return err
 		}
 	}
@@ -213,10 +210,10 @@ func (r *sources) want() error {
 		w := &wanted{repo: repo, key: conffile.File{Path: r.keyPath(repo.Name, key), Content: key}}
 		w.source.Path = r.layout.sources + "/" + repo.Name + r.layout.ending
 		if r.layout.name == aptLayout.name {
-			r.join(w, others)
-			others = append(others, reading{path: w.source.Path, uris: repo.Uris, suites: repo.Suites, components: repo.Components, signedBy: " " + w.key.Path})
+			r.renderApt(w, others)
+			others = append(others, aptSource{path: w.source.Path, uris: repo.Uris, suites: repo.Suites, components: repo.Components, signedBy: " " + w.key.Path})
 		} else {
-			// A trial found out whether the metadata is signed. What was signed once stays so.
+			// Require signed metadata, unless an earlier trial found this repository to have none.
 			w.source.Content = renderDnf(repo, w.key.Path, false)
 			if there, err := conffile.Read(r.host, w.source.Path, maxFile); err != nil || !bytes.Equal(there, w.source.Content) {
 				w.source.Content = renderDnf(repo, w.key.Path, true)
@@ -227,11 +224,10 @@ func (r *sources) want() error {
 	return nil
 }
 
-// foreign is an error where a repository has the name of a sources file that is not ours: it would be lost, and with it
-// perhaps the operating system's own packages.
-func (r *sources) foreign() error {
+// checkNameConflicts returns an error if a repository would overwrite a source that the agent did not create, such as the distribution's.
+func (r *sources) checkNameConflicts() error {
 	for _, repo := range r.repos {
-		// Where its key is there, the file is ours, whatever became of it.
+		// If the agent's key exists, the source is the agent's even if its header was removed.
 		if key := r.layout.keys + "/" + keyPrefix + repo.Name; conffile.Exists(r.host, key+".asc") || conffile.Exists(r.host, key+".gpg") {
 			continue
 		}
@@ -249,7 +245,7 @@ func (r *sources) foreign() error {
 	return nil
 }
 
-// key returns a repository's key; nil if it is still to be fetched.
+// key returns a repository's key, or nil if it has not been fetched yet.
 func (r *sources) key(repo *agentv1.Repository) ([]byte, error) {
 	if key := r.keys[repo.Name]; key != nil {
 		return key, nil
@@ -274,7 +270,7 @@ func (r *sources) key(repo *agentv1.Repository) ([]byte, error) {
 	return nil, nil
 }
 
-// findStale returns our files that are not wanted. Those of a repository whose key is still to come stay.
+// findStale returns the agent's files that are no longer wanted. It skips repositories that are waiting for their key.
 func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	var stale []string
 	wanted := func(path string) bool {

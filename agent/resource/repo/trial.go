@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// trialDir is where sources and keys are tried, below a directory that apt's unprivileged user may enter.
+	// trialDir is the scratch directory for testing sources. apt's unprivileged user must be able to enter it.
 	trialDir     = "/var/lib/apt/provisionr"
 	trialDirDnf  = "/var/cache/dnf/provisionr"
 	aptList      = "/etc/apt/sources.list"
@@ -27,7 +27,7 @@ const (
 
 type file = conffile.File
 
-// installReadable puts what the package manager can read in place. What it cannot read stays as it was.
+// installReadable installs the repositories that the package manager can read, and leaves the others unchanged.
 func (r *sources) installReadable(ctx context.Context) error {
 	var failed []error
 	var files []file
@@ -52,15 +52,15 @@ func (r *sources) installReadable(ctx context.Context) error {
 			files = append(files, f)
 		}
 	}
-	if err := r.together(ctx, files); err != nil {
+	if err := r.testTogether(ctx, files); err != nil {
 		return errors.Join(append(failed, err)...)
 	}
-	// A source never names a key that is not there, and gives way before another one takes its archive.
-	slices.SortStableFunc(files, func(a, b file) int { return r.turn(a) - r.turn(b) })
+	// Order the writes so that every source has its key, and an old source is removed before its replacement appears.
+	slices.SortStableFunc(files, func(a, b file) int { return r.writeOrder(a) - r.writeOrder(b) })
 	return errors.Join(append(failed, conffile.NewSet(r.host, "repository", files...).Apply(nil))...)
 }
 
-func (r *sources) turn(f file) int {
+func (r *sources) writeOrder(f file) int {
 	switch isKey := path.Dir(f.Path) == r.layout.keys; {
 	case isKey && !f.Absent:
 		return 0
@@ -83,7 +83,7 @@ func (r *sources) owner(name string) string {
 
 // testRepository tests a repository in isolation with its own key. One already in use is skipped, so that other changes need no network.
 func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
-	if read, err := r.reads(w); err != nil || read {
+	if read, err := r.isInstalled(w); err != nil || read {
 		return err
 	}
 	dir := trialDir
@@ -106,7 +106,7 @@ func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 	return packager.TryAlone(ctx, r.host, source.Path, dir+"/lists", trialTimeout)
 }
 
-// tryDnf wants the metadata to be signed, but where the repository has no signature of it. A wrong one is refused.
+// tryDnf tests a repository with signed metadata, and without only if it has no signature. An invalid signature is an error.
 func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string) error {
 	for _, signed := range []bool{true, false} {
 		source.Content, w.source.Content = renderDnf(w.repo, key, signed), renderDnf(w.repo, w.key.Path, signed)
@@ -121,8 +121,8 @@ func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string
 	return nil
 }
 
-// reads reports whether the sources in place have all of a repository, and its key is the one in place.
-func (r *sources) reads(w *wanted) (bool, error) {
+// isInstalled reports whether the repository's key is installed and the current sources cover all of it.
+func (r *sources) isInstalled(w *wanted) (bool, error) {
 	if key, err := conffile.Read(r.host, w.key.Path, maxKey); err != nil || !bytes.Equal(key, w.key.Content) {
 		return false, ignoreMissing(err)
 	}
@@ -130,7 +130,7 @@ func (r *sources) reads(w *wanted) (bool, error) {
 	if err != nil || bytes.Equal(source, w.source.Content) || r.layout.name == dnfLayout.name {
 		return err == nil && bytes.Equal(source, w.source.Content), ignoreMissing(err)
 	}
-	others, err := r.readings()
+	others, err := r.foreignSources()
 	if err != nil {
 		return false, err
 	}
@@ -153,9 +153,9 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// together tests whether apt would accept its sources with our files in place.
-func (r *sources) together(ctx context.Context, files []file) error {
-	err := together(ctx, r.host, r.layout, files)
+// testTogether tests whether apt would accept its sources with our files in place.
+func (r *sources) testTogether(ctx context.Context, files []file) error {
+	err := testTogether(ctx, r.host, r.layout, files)
 	if err == nil {
 		return nil
 	}
@@ -168,8 +168,8 @@ func (r *sources) together(ctx context.Context, files []file) error {
 	return errs.New(errs.KindOf(err), "the repositories stay as they were: %w; %s", err, strings.Join(beside, ", ")).WithHint("%s", errs.HintOf(err))
 }
 
-// together tests whether apt would accept its sources with the files in place. If two conflict, apt reads none.
-func together(ctx context.Context, h *host.Host, l layout, files []file) (err error) {
+// testTogether tests whether apt would accept its sources with the files in place. If two conflict, apt reads none.
+func testTogether(ctx context.Context, h *host.Host, l layout, files []file) (err error) {
 	if l.name == dnfLayout.name || len(files) == 0 {
 		return nil
 	}
@@ -195,7 +195,7 @@ func together(ctx context.Context, h *host.Host, l layout, files []file) (err er
 		case f.Absent:
 			continue
 		case f.Path == aptList:
-			// Apt reads no part without an ending.
+			// Without an extension, apt does not also read it as part of the directory.
 			f.Path = trialDir + "/list"
 			list = f.Path
 		case path.Dir(f.Path) == l.sources:

@@ -36,7 +36,7 @@ const (
 	maxConf = 64 << 10
 )
 
-// New returns the resource for name resolution; none where the cluster answers for no zone.
+// New returns the resolver resource, unless the cluster has no zones.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	zones := slices.Clone(s.Machine.GetZones())
 	if len(zones) == 0 {
@@ -70,12 +70,12 @@ func (r *resolver) Units() []string { return []string{unit} }
 type plan struct {
 	// record is the file of upstreams; nil where none are known.
 	record *conffile.File
-	// told holds the configuration of the resolver or of the program that writes resolv.conf, if any. A reload applies it.
-	told   *conffile.Set
-	reload func(ctx context.Context) error
+	// settings holds the configuration of the resolver or of the program that writes resolv.conf, if any. A reload applies it.
+	settings *conffile.Set
+	reload   func(ctx context.Context) error
 	// stale means that this configuration was written but is not in effect.
 	stale string
-	// conf is /etc/resolv.conf where nobody else writes it.
+	// conf is /etc/resolv.conf, or nil if another program writes it.
 	conf *conffile.File
 	// relink says that /etc/resolv.conf must lead to systemd-resolved.
 	relink bool
@@ -95,22 +95,22 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 		}
 		p.record = &conffile.File{Path: UpstreamsPath, Content: []byte(b.String())}
 	}
-	tell := func(path string, content []byte) {
-		p.told = conffile.NewSet(r.host, "resolver", conffile.File{Path: path, Content: content})
+	configure := func(path string, content []byte) {
+		p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: path, Content: content})
 	}
 	switch m {
 	case resolved, resolvedAround:
-		tell(dropInPath, dropIn(r.zones))
+		configure(dropInPath, dropIn(r.zones))
 		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, unit) }
 	case networkManager:
-		tell(managerConf, []byte(leaveConf))
+		configure(managerConf, []byte(leaveConf))
 		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, managerUnit) }
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	case debianResolvconf:
-		tell(headPath, withLine(f.head, headLine))
+		configure(headPath, withLine(f.head, headLine))
 		p.reload = r.update
 	case openresolv:
-		tell(settingsPath, withLine(f.settings, settingsLine))
+		configure(settingsPath, withLine(f.settings, settingsLine))
 		p.reload = r.update
 	default:
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
@@ -144,8 +144,8 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 		}
 		diffs = append(diffs, d)
 	}
-	if p.told != nil {
-		d, err := p.told.Check()
+	if p.settings != nil {
+		d, err := p.settings.Check()
 		if err != nil {
 			return converge.Diff{}, err
 		}
@@ -169,9 +169,9 @@ func (r *resolver) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	if p.told != nil {
+	if p.settings != nil {
 		reloaded := false
-		err := p.told.Apply(func() error {
+		err := p.settings.Apply(func() error {
 			reloaded = true
 			return p.reload(ctx)
 		})
@@ -222,7 +222,7 @@ func (r *resolver) facts(ctx context.Context) (facts, error) {
 		to     *string
 		exists *bool
 	}{
-		{conf, &f.conf, nil}, {uplinkPath, &f.uplinks, nil}, {managerConf, nil, &f.told},
+		{conf, &f.conf, nil}, {uplinkPath, &f.uplinks, nil}, {managerConf, nil, &f.unmanaged},
 		{managerDir + "/no-stub-resolv.conf", &f.manager, nil},
 		{headPath, &f.head, &f.hasHead}, {settingsPath, &f.settings, &f.hasSettings},
 	} {
@@ -240,7 +240,7 @@ func (r *resolver) facts(ctx context.Context) (facts, error) {
 	return f, r.interfaces(&f)
 }
 
-// interfaces reads what resolvconf was given: Debian's keeps it in interface, openresolv in interfaces or keys.
+// interfaces reads resolvconf's input. Debian's keeps it in interface, and openresolv in interfaces or keys.
 func (r *resolver) interfaces(f *facts) error {
 	for _, dir := range []string{"/run/resolvconf/interface", "/run/resolvconf/interfaces", "/run/resolvconf/keys"} {
 		names, err := conffile.List(r.host, dir, "*")
@@ -258,7 +258,7 @@ func (r *resolver) interfaces(f *facts) error {
 	return nil
 }
 
-// resolveLink returns where a link in /etc leads to; what leads out of the root ends at it.
+// resolveLink returns the absolute target of a link in /etc.
 func resolveLink(target string) string {
 	if strings.HasPrefix(target, "/") {
 		return target

@@ -20,8 +20,7 @@ import (
 )
 
 const (
-	// initializedDir has a note for each unit: unfinished from the start of its command until it succeeds, and the epoch once the
-	// data is known to be complete.
+	// initializedDir has a note for each unit: unfinished until its command succeeds, and the epoch once the data is complete.
 	initializedDir = conffile.StateDir + "/initialized/"
 	unfinished     = "unfinished\n"
 	// misplaced notes that the command put its data somewhere else, where a second run could overwrite it.
@@ -136,7 +135,7 @@ func (r *initializer) commit(ctx context.Context, completed bool) error {
 	case r.want.PerMachine:
 		return nil
 	case r.servers == nil:
-		return errs.New(errs.Unavailable, "no server can be asked")
+		return errs.New(errs.Unavailable, "no server is reachable")
 	}
 	return r.servers.Initialize(ctx, &agentv1.InitializeRequest{Service: r.of.want.Name, Epoch: r.want.Epoch, Completed: completed})
 }

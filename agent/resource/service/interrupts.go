@@ -10,14 +10,13 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
 
-// Interrupts implements converge.Interrupting. A new service may need what another one has until that is stopped or restarted, as
-// its port: it waits with that.
+// Interrupts implements converge.Interrupting. A new service waits for pending stops and restarts, since it may need their ports.
 func (s *service) Interrupts(ctx context.Context) (string, error) {
 	fresh, err := s.New(ctx)
 	if err != nil || !fresh {
 		return s.ownInterruption(ctx)
 	}
-	what, err := s.peers.left.Interrupts(ctx)
+	what, err := s.peers.unlisted.Interrupts(ctx)
 	for _, other := range s.peers.services {
 		if what != "" || err != nil {
 			break
@@ -27,14 +26,14 @@ func (s *service) Interrupts(ctx context.Context) (string, error) {
 	return what, err
 }
 
-// peers are the services of the pool, and those that are no longer.
+// peers holds the resources of all listed and unlisted services.
 type peers struct {
-	left     *left
+	unlisted *unlisted
 	services []*service
 }
 
-// write writes the units that are wholly new, and reports whether there are any.
-func (p *peers) write(ctx context.Context) (wrote bool, err error) {
+// writeMissing writes the units that do not exist yet, and reports whether there were any.
+func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 	for _, other := range p.services {
 		if other.want.Content == nil || conffile.Exists(other.host, contentPath(other.want.Name)) {
 			continue
@@ -54,7 +53,7 @@ func (p *peers) write(ctx context.Context) (wrote bool, err error) {
 	return wrote, nil
 }
 
-// ownInterruption says what happens to the service itself, if it runs, and to the instances of a template.
+// ownInterruption describes the pending stop or restart of this service, or of a template's instances.
 func (s *service) ownInterruption(ctx context.Context) (string, error) {
 	if host.IsTemplate(s.want.Name) {
 		for _, other := range s.peers.services {
@@ -68,7 +67,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err == nil && !u.Runs() && s.want.Running {
-		behind, err := s.behind(ctx)
+		behind, err := s.socketService(ctx)
 		if err != nil || behind == "" {
 			return "", err
 		}
@@ -81,7 +80,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		if s.idle(u) {
 			return "", nil
 		}
-		return "stop " + s.want.Name + ": it is to be stopped", nil
+		return "stop " + s.want.Name + ": the manifest lists it as stopped", nil
 	}
 	now, err := s.hashAfter()
 	if err != nil {
@@ -104,7 +103,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 	return starts.Restart([]string{s.want.Name}, gone+" was replaced"), nil
 }
 
-// New implements converge.Newcomer: a unit that does not run and was never started by us serves nothing yet.
+// New implements converge.Newcomer: a unit is new if it is not running and the agent has never started it.
 func (s *service) New(ctx context.Context) (bool, error) {
 	known, err := s.starts.Known(s.want.Name)
 	if err != nil || known || !s.want.Running {
@@ -135,7 +134,7 @@ func (s *service) hashAfter() (map[string]string, error) {
 }
 
 // Interrupts implements converge.Interrupting.
-func (l *left) Interrupts(ctx context.Context) (string, error) {
+func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	found, err := l.find()
 	if err != nil {
 		return "", err

@@ -45,7 +45,7 @@ func TestWhatAServiceInterrupts(t *testing.T) {
 		{"its override goes", without, "active", "one", "restart " + unit + ": changed since its start: " + dropIn},
 		{"down", changed, "failed", "two", ""},
 		{"coming up", changed, "activating", "two", ""},
-		{"to be stopped", &agentv1.Service{Name: unit}, "active", "one", "stop " + unit + ": it is to be stopped"},
+		{"to be stopped", &agentv1.Service{Name: unit}, "active", "one", "stop " + unit + ": the manifest lists it as stopped"},
 		{"stopped", &agentv1.Service{Name: unit}, "inactive", "one", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -13,7 +13,7 @@ func prerequisites() []string {
 // After implements converge.Ordered.
 func (s *service) After() []string {
 	after := append(prerequisites(), s.startup...)
-	// Systemd starts neither a timer nor a path without the unit that it is for, and no socket whose service runs already.
+	// systemd starts no timer or path whose service is missing, and no socket whose service is already running.
 	switch base, ending, _ := strings.Cut(s.want.Name, "."); ending {
 	case "timer", "path":
 		after = append(after, "service/"+base+".service")

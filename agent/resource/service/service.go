@@ -20,19 +20,18 @@ import (
 )
 
 const (
-	// settleTimeout bounds the wait for a unit that was started to be active; pollEvery is between two looks at it.
-	settleTimeout = 30 * time.Second
-	pollEvery     = 200 * time.Millisecond
-	// journalLines are shown of a unit that does not come up.
+	// startTimeout bounds the wait for a started unit to become active; pollEvery is the polling interval.
+	startTimeout = 30 * time.Second
+	pollEvery    = 200 * time.Millisecond
+	// journalLines is how many log lines a start failure includes.
 	journalLines = "8"
 )
 
-// New returns one resource that removes unit files and drop-ins of services that are no longer listed, and one for each
-// service of the pool. The first comes first: what leaves may have the ports of what comes.
+// New returns the resources for the pool's services. The first removes unlisted services, which may hold ports that new ones need.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
-	gone := &left{host: h, starts: record, listed: make(map[string]bool)}
-	list, others := []converge.Resource{gone}, &peers{left: gone}
+	gone := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
+	list, others := []converge.Resource{gone}, &peers{unlisted: gone}
 	for _, want := range s.Pool.GetServices() {
 		if base, ending, _ := strings.Cut(want.Name, "."); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
 			triggered[base+".service"] = true
@@ -67,14 +66,14 @@ type service struct {
 	host   *host.Host
 	want   *agentv1.Service
 	starts *starts.Record
-	// watched are the files whose content the unit is started with.
+	// watched lists the files whose change restarts the unit.
 	watched []string
-	// triggered says that another unit of the pool starts this one when it is time.
+	// triggered means that a listed timer, path or socket activates this unit.
 	triggered bool
 	peers     *peers
 	// listed are the paths of the pool's files.
 	listed map[string]bool
-	// units are what the manifest says of the unit, and of the template that it is made of.
+	// units holds the manifest's entries for the unit and its template.
 	units []*agentv1.Service
 	// startup names the resources that precede the first start.
 	startup []string
@@ -83,7 +82,7 @@ type service struct {
 // Name implements converge.Resource.
 func (s *service) Name() string { return "service/" + s.want.Name }
 
-// Triggers implements converge.Triggered. Files that the manifest names are those of other resources, which put them right first.
+// Triggers implements converge.Triggered. Files in restartOn are watched and repaired by their own resources.
 func (s *service) Triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnUnit, Name: s.want.Name}}
 	if s.want.Content != nil {
@@ -127,7 +126,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
 }
 
-// files are the unit's own files. Those that are wanted depend on what is there.
+// files returns the desired unit file and drop-in, which depend on what exists.
 func (s *service) files() (*conffile.Set, error) {
 	files, err := unitFiles(s.host, s.want)
 	if err != nil {
@@ -136,17 +135,17 @@ func (s *service) files() (*conffile.Set, error) {
 	return conffile.NewSet(s.host, "unit-"+s.want.Name, files...), nil
 }
 
-// write writes them where they differ. A unit that another target is to start is disabled: it is enabled as it says now afterwards.
+// write updates the unit's files. If [Install] changes, it disables the unit so that Apply re-enables it with the new targets.
 func (s *service) write(ctx context.Context) error {
 	set, err := s.files()
 	if err != nil {
 		return err
 	}
-	before, was := s.installed()
+	before, was := s.installSection()
 	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !was {
 		return err
 	}
-	if now, is := s.installed(); !is || now == before {
+	if now, is := s.installSection(); !is || now == before {
 		return nil
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
@@ -156,8 +155,8 @@ func (s *service) write(ctx context.Context) error {
 	return s.host.Units.Disable(ctx, s.want.Name)
 }
 
-// installed returns what the unit's own file says about who starts it, if there is one.
-func (s *service) installed() (section string, is bool) {
+// installSection returns the [Install] section of the unit file, and whether the file exists.
+func (s *service) installSection() (section string, is bool) {
 	text, err := s.host.ReadFile(contentPath(s.want.Name))
 	if err != nil {
 		return "", false
@@ -201,7 +200,7 @@ func (s *service) changed(now map[string]string) ([]string, error) {
 	return s.starts.Changed(s.want.Name, now, own...)
 }
 
-// droppedFiles returns the files, other than its own, that the unit was started with, that the manifest has no more, and that are others now.
+// droppedFiles returns the former restartOn files that have left the manifest and changed since the unit started.
 func (s *service) droppedFiles(now map[string]string, own []string) ([]string, error) {
 	known, err := s.starts.Units()
 	if err != nil {
@@ -223,7 +222,7 @@ func (s *service) droppedFiles(now map[string]string, own []string) ([]string, e
 	return left, nil
 }
 
-// compare returns what differs in the state of a unit that is up or not.
+// compare describes how the unit's state differs from the desired one.
 func (s *service) compare(u host.Unit, up bool) []string {
 	if missing(u) && !s.want.Masked {
 		if s.want.Running || s.want.Enabled {
@@ -232,7 +231,7 @@ func (s *service) compare(u host.Unit, up bool) []string {
 		return nil
 	}
 	var diffs []string
-	if s.want.Masked && !maskedForGood(u) {
+	if s.want.Masked && !maskedPermanently(u) {
 		diffs = append(diffs, "is "+u.File+", wanted masked")
 	}
 	if !s.want.Masked && masked(u) && (s.want.Running || s.want.Enabled) {
@@ -258,12 +257,12 @@ func (s *service) compare(u host.Unit, up bool) []string {
 
 func masked(u host.Unit) bool { return u.Load == "masked" || strings.HasPrefix(u.File, "masked") }
 
-// maskedForGood leaves out what is masked until the next boot only.
-func maskedForGood(u host.Unit) bool { return u.File == "masked" }
+// maskedPermanently excludes runtime masks, which end at the next boot.
+func maskedPermanently(u host.Unit) bool { return u.File == "masked" }
 
 func missing(u host.Unit) bool { return u.Load == "not-found" }
 
-// up reports whether a unit runs or, where it does its work and ends, whether it did since it was listed.
+// up reports whether a unit is running or, for a oneshot, whether the agent has started it.
 func (s *service) up(u host.Unit) (bool, error) {
 	if u.Ended() || u.Working() {
 		return s.starts.Known(s.want.Name)
@@ -271,15 +270,15 @@ func (s *service) up(u host.Unit) (bool, error) {
 	return u.Runs(), nil
 }
 
-// idle reports whether there is nothing to stop. What a timer and the like started is not interrupted: it ends by itself.
+// idle reports whether the unit need not be stopped. Activated units and working oneshots are left to finish.
 func (s *service) idle(u host.Unit) bool {
 	return stopped(u) || s.triggered || u.Working()
 }
 
 func stopped(u host.Unit) bool { return u.Active == "inactive" || u.Active == "failed" }
 
-// startsAtBoot counts what cannot be enabled (static units and the like, see UnitFileState in org.freedesktop.systemd1(5))
-// as fine: something else starts it. What is enabled until the next boot only, or merely linked, is not.
+// startsAtBoot accepts units that cannot be enabled, such as static ones, since something else starts them. It rejects linked and
+// runtime-enabled units (UnitFileState in org.freedesktop.systemd1(5)).
 func startsAtBoot(u host.Unit) bool {
 	return slices.Contains([]string{"enabled", "static", "alias", "indirect", "generated", "transient"}, u.File)
 }
@@ -301,11 +300,11 @@ func (s *service) Apply(ctx context.Context) error {
 		}
 	}
 	if s.want.Masked {
-		if maskedForGood(u) {
+		if maskedPermanently(u) {
 			return nil
 		}
 		if missing(u) {
-			// Nothing but the mask is there, which goes with its entry.
+			// Claim the mask of a missing unit, so that it is removed with its manifest entry.
 			if err := conffile.Ours(s.host, contentPath(s.want.Name)); err != nil {
 				return err
 			}
@@ -351,14 +350,14 @@ func (s *service) find(ctx context.Context) (host.Unit, error) {
 		return u, err
 	}
 	if missing(u) && (s.want.Running || s.want.Enabled) {
-		return u, errs.New(errs.NotFound, "cannot start %s: no such unit", s.want.Name).WithHint("list the package or file that brings it")
+		return u, errs.New(errs.NotFound, "cannot start %s: no such unit", s.want.Name).WithHint("list the package or file that provides it")
 	}
 	return u, nil
 }
 
-// start starts the unit, or restarts it if what it runs with has changed, and waits until it runs.
+// start starts the unit, or restarts it if it is outdated, and waits until it runs.
 func (s *service) start(ctx context.Context, u host.Unit) error {
-	// Hashed before the start: what changes during it is noticed by the next check.
+	// Hash first, so that the next check notices changes made during the start.
 	now, err := starts.Hash(s.host, s.watched)
 	if err != nil {
 		return err
@@ -375,7 +374,7 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 	case !up:
 		err = s.startUnit(ctx)
 	case why != "":
-		// A changed unit file that another resource wrote needs to be read before.
+		// Another resource may have changed a unit file.
 		if slices.ContainsFunc(s.want.RestartOn, isUnitFile) {
 			err = s.host.Units.DaemonReload(ctx)
 		}
@@ -396,7 +395,7 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 
 // startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.
 func (s *service) startUnit(ctx context.Context) error {
-	behind, err := s.behind(ctx)
+	behind, err := s.socketService(ctx)
 	if err == nil && behind != "" {
 		err = s.host.Units.Stop(ctx, behind)
 	}
@@ -404,7 +403,7 @@ func (s *service) startUnit(ctx context.Context) error {
 		return err
 	}
 	if err = s.host.Units.Start(ctx, s.want.Name); err != nil {
-		err = s.startAgain(ctx, err)
+		err = s.retryStart(ctx, err)
 	}
 	if behind != "" {
 		err = errors.Join(err, s.host.Units.Start(ctx, behind))
@@ -412,8 +411,8 @@ func (s *service) startUnit(ctx context.Context) error {
 	return err
 }
 
-// behind returns the service of a socket, where that runs, and "" else.
-func (s *service) behind(ctx context.Context) (string, error) {
+// socketService returns a socket's service if that is running, or "".
+func (s *service) socketService(ctx context.Context) (string, error) {
 	base, ok := strings.CutSuffix(s.want.Name, ".socket")
 	if !ok {
 		return "", nil
@@ -425,13 +424,13 @@ func (s *service) behind(ctx context.Context) (string, error) {
 	return base + ".service", nil
 }
 
-// startAgain says what a start that failed comes to. It may have been for want of a unit that the manifest lists later; and work
-// that takes longer than a start is waited for goes on.
-func (s *service) startAgain(ctx context.Context, cause error) error {
+// retryStart handles a failed start. A oneshot that outlasts the wait is not a failure. Any other unit may require one that is listed
+// later, so it is retried after the missing units are written.
+func (s *service) retryStart(ctx context.Context, cause error) error {
 	if u, err := s.host.Units.Unit(ctx, s.want.Name); err == nil && u.Working() {
 		return nil
 	}
-	wrote, err := s.peers.write(ctx)
+	wrote, err := s.peers.writeMissing(ctx)
 	if err != nil || !wrote {
 		return errors.Join(cause, err)
 	}
@@ -440,7 +439,7 @@ func (s *service) startAgain(ctx context.Context, cause error) error {
 
 // waitUntilStarted waits until the unit is active, or has done its work.
 func (s *service) waitUntilStarted(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
@@ -462,7 +461,7 @@ func (s *service) waitUntilStarted(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("it is still %s after %s", last, settleTimeout)
+			return fmt.Errorf("it is still %s after %s", last, startTimeout)
 		case <-tick.C:
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 const (
 	unitDir = systemdunit.Dir
-	// dropIn comes after those that packages bring.
+	// dropIn sorts after the drop-ins of packages.
 	dropIn = ".d/60-provisionr.conf"
 	header = systemdunit.Header
 )
@@ -22,8 +22,7 @@ func contentPath(unit string) string { return unitDir + unit }
 
 func overridePath(unit string) string { return unitDir + unit + dropIn }
 
-// unitFiles returns the unit's files as wanted. A file of the system's administrator is left alone where the manifest has
-// none of its own.
+// unitFiles returns the unit's desired files. An administrator's unit file is left alone unless the manifest replaces it.
 func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	override := conffile.File{Path: overridePath(want.Name), Content: []byte(header + want.GetOverride()), Absent: want.Override == nil}
 	files := []conffile.File{override}
@@ -38,7 +37,7 @@ func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	return append(files, content), nil
 }
 
-// watched returns the files whose content the unit was started with: those that the manifest names, its own, and its template's.
+// watched returns the files whose change restarts the unit: restartOn, its own and its template's.
 func watched(want *agentv1.Service, units []*agentv1.Service) []string {
 	files := slices.Clone(want.RestartOn)
 	for _, unit := range units {
@@ -52,7 +51,7 @@ func watched(want *agentv1.Service, units []*agentv1.Service) []string {
 	return files
 }
 
-// templateOf returns the template of an instance, as worker@.service of worker@1.service, and "" for any other unit.
+// templateOf returns an instance's template, such as worker@.service for worker@1.service, or "" for other units.
 func templateOf(unit string) string {
 	name, instance, ok := strings.Cut(unit, "@")
 	if !ok || host.IsTemplate(unit) {
@@ -61,5 +60,5 @@ func templateOf(unit string) string {
 	return name + "@" + path.Ext(instance)
 }
 
-// isUnitFile reports whether systemd must read its files again when the file changed.
+// isUnitFile reports whether changing the file requires a daemon-reload.
 func isUnitFile(path string) bool { return strings.HasPrefix(path, "/etc/systemd/") }

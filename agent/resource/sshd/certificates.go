@@ -30,13 +30,13 @@ const (
 
 // hostKey is a public key of sshd.
 type hostKey struct {
-	// name is the file's without .pub, as ssh_host_ed25519_key; line is type and key.
+	// name is the file name without .pub, such as ssh_host_ed25519_key; line is the type and key.
 	name, line string
 }
 
 func (k hostKey) certPath() string { return sshDir + "/" + k.name + "-cert.pub" }
 
-// hostKeys returns the machine's host keys by name. Those that nobody may use any more (DSA) are left out.
+// hostKeys returns the host keys sorted by name, except obsolete DSA keys.
 func hostKeys(h *host.Host) ([]hostKey, error) {
 	files, err := conffile.List(h, sshDir, "ssh_host_*_key.pub")
 	if err != nil {
@@ -56,12 +56,12 @@ func hostKeys(h *host.Host) ([]hostKey, error) {
 	return keys, nil
 }
 
-// issued is what is remembered of host certificates.
+// issued is the stored copy of the host certificates.
 type issued struct {
-	// Subject is what they were issued for: names of the machine, and the authorities of that time.
+	// Subject holds the machine's names and the authorities at the time of issue.
 	Subject string    `json:"subject"`
 	RenewAt time.Time `json:"renew_at"`
-	// Certs are lines by the line of the key.
+	// Certs maps a key's line to its certificate's line.
 	Certs map[string]string `json:"certs"`
 }
 
@@ -121,7 +121,7 @@ func (c *certificates) due(in *issued, keys []hostKey) string {
 	return ""
 }
 
-// files are all that is wanted, from what is remembered.
+// files returns the desired authorities, certificates and principals.
 func (c *certificates) files(in *issued, keys []hostKey) (*conffile.Set, error) {
 	files := []conffile.File{{Path: authoritiesPath, Content: []byte(strings.Join(c.authorities, "\n") + "\n"), Absent: !c.enabled || len(c.authorities) == 0}}
 	for _, k := range keys {
@@ -136,7 +136,7 @@ func (c *certificates) files(in *issued, keys []hostKey) (*conffile.Set, error) 
 			files = append(files, conffile.File{Path: principalsDir + "/" + u.Name, Content: principals(u)})
 		}
 	}
-	// No name of a certificate may become an account that is no longer listed.
+	// Certificates must not grant access to accounts that are no longer listed.
 	present, err := conffile.List(c.host, principalsDir, "*")
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (c *certificates) files(in *issued, keys []hostKey) (*conffile.Set, error) 
 	return conffile.NewSet(c.host, "sshd-certificates", files...), nil
 }
 
-// principals returns which names of user certificates may become an account: its own, and the roles that it stands for.
+// principals returns the certificate principals that may log in to an account: its name and the permitted roles.
 func principals(u *agentv1.User) []byte {
 	names := u.Name + "\nrole:admin\n"
 	if !u.Admin {
@@ -181,8 +181,7 @@ func (c *certificates) present() (*issued, []hostKey, error) {
 	return in, keys, err
 }
 
-// Apply implements converge.Resource. Where no server can be asked for certificates, the rest is done nevertheless and the
-// old ones stay.
+// Apply implements converge.Resource. If no server is reachable, it keeps the old certificates and applies the rest.
 func (c *certificates) Apply(ctx context.Context) error {
 	in, keys, err := c.present()
 	if err != nil {
@@ -204,7 +203,7 @@ func (c *certificates) Apply(ctx context.Context) error {
 	err = set.Apply(func() error {
 		d, err := daemonOf(ctx, c.host)
 		if err != nil || d.service == "" || !d.running {
-			// One that starts later reads them then.
+			// A stopped sshd reads the files when it starts.
 			return err
 		}
 		return d.reload(ctx, c.host, false)

@@ -23,7 +23,7 @@ import (
 const (
 	mainPath   = "/etc/ssh/sshd_config"
 	dropInPath = "/etc/ssh/sshd_config.d/10-provisionr.conf"
-	// runDir must be there for sshd -t too; Debian's unit makes it only while sshd runs.
+	// runDir is required even by sshd -t, but Debian's unit creates it only while sshd runs.
 	runDir      = "/run/sshd"
 	port        = 22
 	testTimeout = 20 * time.Second
@@ -31,7 +31,7 @@ const (
 	maxMain = 1 << 20
 )
 
-// New returns the resources for sshd; none where the desired state does not speak of it.
+// New returns the sshd resources, if the desired state has an ssh section.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	if s.Pool.GetSsh() == nil {
 		return nil
@@ -46,7 +46,7 @@ type config struct {
 	password     bool
 	certificates bool
 	port         uint16
-	// listens says that settings say where sshd listens.
+	// listens means that the settings include a port or listen address.
 	listens bool
 	after   []string
 	broken  error
@@ -83,11 +83,11 @@ func newConfig(s *desired.State, h *host.Host) *config {
 // Name implements converge.Resource.
 func (c *config) Name() string { return "sshd/config" }
 
-// After implements converge.Ordered: the accounts and their keys come before the ways in that are closed, and what the
-// manifest itself writes for sshd is tested together with ours.
+// After implements converge.Ordered: keys are installed before password logins are disabled, and the manifest's own sshd files are tested
+// together with the drop-in.
 func (c *config) After() []string { return c.after }
 
-// Regardless implements converge.Protecting: ways in are closed although a package is refused.
+// Regardless implements converge.Protecting: sshd is hardened even if a package fails.
 func (c *config) Regardless() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
@@ -99,10 +99,10 @@ func (c *config) Triggers() []converge.Trigger {
 	return triggers
 }
 
-// Units implements converge.UnitReader: most have the first name.
+// Units implements converge.UnitReader for the most common unit names.
 func (c *config) Units() []string { return []string{names[0] + ".service", names[0] + ".socket"} }
 
-// render returns the drop-in. What the manifest sets itself replaces what we would.
+// render returns the drop-in. The manifest's settings override the defaults.
 func (c *config) render() ([]byte, error) {
 	type line struct{ word, value string }
 	yesNo := map[bool]string{true: "yes", false: "no"}
@@ -113,7 +113,7 @@ func (c *config) render() ([]byte, error) {
 			return nil, err
 		}
 		lines = append(lines, line{"TrustedUserCAKeys", authoritiesPath}, line{"AuthorizedPrincipalsFile", principalsDir + "/%u"})
-		// Their files may come later: sshd goes without one that is missing.
+		// sshd tolerates a certificate file that does not exist yet.
 		for _, k := range keys {
 			lines = append(lines, line{"HostCertificate", k.certPath()})
 		}
@@ -141,7 +141,7 @@ func (c *config) render() ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// files are the drop-in, and the main file where it is there.
+// files returns the drop-in, and the main file if it needs an Include line.
 func (c *config) files() (*conffile.Set, error) {
 	if c.broken != nil {
 		return nil, c.broken
@@ -213,7 +213,7 @@ func (c *config) apply(ctx context.Context) error {
 	}
 	reload := func() error {
 		if err := c.test(ctx); err != nil {
-			return errors.Join(err, c.putBack(before))
+			return errors.Join(err, c.restore(before))
 		}
 		return d.reload(ctx, c.host, c.listens)
 	}
@@ -236,7 +236,7 @@ func (c *config) save() ([]converge.SavedFile, error) {
 	return saved, nil
 }
 
-func (c *config) putBack(saved []converge.SavedFile) error {
+func (c *config) restore(saved []converge.SavedFile) error {
 	var failed error
 	for _, f := range saved {
 		failed = errors.Join(failed, conffile.Restore(c.host, f))

@@ -11,16 +11,16 @@ import (
 type daemon struct {
 	// service is ssh.service or sshd.service; empty if there is none.
 	service string
-	// socket starts the service, or one for each connection, when somebody connects. It is empty where none is active.
+	// socket is the active socket unit, if sshd is socket-activated.
 	socket string
 	// running says that the service runs; enabled that it, or the socket, is started at boot.
 	running, enabled bool
 }
 
-// names are those of sshd's units: Debian and Ubuntu use the first, others the second. Debian has the second as an alias.
+// names lists sshd's unit names: ssh on Debian and Ubuntu, and sshd elsewhere and as Debian's alias.
 var names = []string{"ssh", "sshd"}
 
-// detect decides from the states of units how sshd runs. Of two the first that exists counts.
+// detect determines how sshd runs from the first unit name that exists.
 func detect(unit func(name string) (host.Unit, error)) (daemon, error) {
 	for _, name := range names {
 		service, err := unit(name + ".service")
@@ -31,7 +31,7 @@ func detect(unit func(name string) (host.Unit, error)) (daemon, error) {
 		if err != nil {
 			return daemon{}, err
 		}
-		d := daemon{running: service.Runs(), enabled: boots(service) || boots(socket)}
+		d := daemon{running: service.Runs(), enabled: startsAtBoot(service) || startsAtBoot(socket)}
 		if service.Load == "loaded" {
 			d.service = name + ".service"
 		}
@@ -45,8 +45,8 @@ func detect(unit func(name string) (host.Unit, error)) (daemon, error) {
 	return daemon{}, nil
 }
 
-// boots leaves out what is enabled until the next boot only, or merely linked: nobody could log in after it.
-func boots(u host.Unit) bool {
+// startsAtBoot reports whether a unit starts at boot. Linked and runtime-enabled units do not.
+func startsAtBoot(u host.Unit) bool {
 	return u.File == "enabled" || u.File == "alias" || u.File == "static"
 }
 
@@ -87,7 +87,7 @@ func (d daemon) reload(ctx context.Context, h *host.Host, listen bool) error {
 	return h.Units.ReloadOrRestart(ctx, d.service)
 }
 
-// ensure starts sshd, now and at boot, where it does not.
+// ensure enables and starts sshd if needed.
 func (d daemon) ensure(ctx context.Context, h *host.Host) error {
 	if d.service == "" {
 		return nil
@@ -103,7 +103,7 @@ func (d daemon) ensure(ctx context.Context, h *host.Host) error {
 	return nil
 }
 
-// commands do the same as reload without an agent.
+// commands returns the equivalent of reload for a rollback that runs without the agent.
 func (d daemon) commands() [][]string {
 	var list [][]string
 	if d.socket != "" {
@@ -112,7 +112,7 @@ func (d daemon) commands() [][]string {
 	switch {
 	case d.service == "":
 	case d.socket != "" && !d.running:
-		// One that was started meanwhile has the wrong configuration.
+		// If it was started in the meantime, it has the wrong configuration.
 		list = append(list, []string{"systemctl", "stop", d.service})
 	default:
 		list = append(list, []string{"systemctl", "reload-or-restart", d.service})

@@ -2,7 +2,7 @@ package sshd
 
 import "strings"
 
-// includeLine makes the drop-ins count where the main file has no such line itself.
+// includeLine is added to a main file that does not read the drop-ins.
 const includeLine = "Include /etc/ssh/sshd_config.d/*.conf"
 
 // keyword returns a line's keyword in small letters and its arguments. Blank lines and comments have none. Keyword and

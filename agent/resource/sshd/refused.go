@@ -22,12 +22,12 @@ import (
 const (
 	// refusedPath stores the configuration lines that sshd rejects, with its error messages.
 	refusedPath = conffile.StateDir + "/sshd-refused.json"
-	// trialPath is where settings are shown to sshd without the rest of its configuration.
+	// trialPath is used to test settings in isolation.
 	trialPath  = "/run/provisionr-agent/sshd-trial.conf"
 	maxRefused = 1 << 20
 )
 
-// refusal is how sshd begins what it says of a line (fatal and error in servconf.c).
+// refusal matches sshd's error for a line (fatal and error in servconf.c).
 var refusal = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^` + regexp.QuoteMeta(trialPath) + `:? line 1: *(.*)$`)
 })
@@ -51,7 +51,7 @@ func (c *config) findRejected(ctx context.Context) (map[string]string, error) {
 	var rest []string
 	for _, word := range slices.Sorted(maps.Keys(c.settings)) {
 		line := word + " " + c.settings[word]
-		said, err := c.objection(ctx, line)
+		said, err := c.testLines(ctx, line)
 		if err != nil {
 			return nil, err
 		}
@@ -61,7 +61,7 @@ func (c *config) findRejected(ctx context.Context) (map[string]string, error) {
 			rest = append(rest, line)
 		}
 	}
-	if err := c.siftTogether(ctx, rest, list); err != nil {
+	if err := c.findRejectedCombination(ctx, rest, list); err != nil {
 		return nil, err
 	}
 	if err := conffile.Remove(c.host, trialPath); err != nil {
@@ -74,18 +74,18 @@ func (c *config) findRejected(ctx context.Context) (map[string]string, error) {
 	return list, conffile.Apply(c.host, &conffile.File{Path: refusedPath, Content: append(content, '\n'), Mode: 0o600, Absent: len(list) == 0})
 }
 
-// siftTogether adds the setting without which sshd takes the others, or all where there is no such one.
-func (c *config) siftTogether(ctx context.Context, lines []string, list map[string]string) error {
-	why, err := c.objection(ctx, lines...)
+// findRejectedCombination tests the lines together. If sshd rejects them, it adds to list the one line whose removal helps, or else all.
+func (c *config) findRejectedCombination(ctx context.Context, lines []string, list map[string]string) error {
+	why, err := c.testLines(ctx, lines...)
 	if err != nil || why == "" {
 		return err
 	}
-	// It may refuse to run at all, as without host keys.
-	if always, err := c.objection(ctx); err != nil || always != "" {
+	// sshd may reject any configuration, for example if it has no host keys.
+	if always, err := c.testLines(ctx); err != nil || always != "" {
 		return err
 	}
 	for i, line := range lines {
-		others, err := c.objection(ctx, slices.Delete(slices.Clone(lines), i, i+1)...)
+		others, err := c.testLines(ctx, slices.Delete(slices.Clone(lines), i, i+1)...)
 		if err != nil {
 			return err
 		}
@@ -100,8 +100,8 @@ func (c *config) siftTogether(ctx context.Context, lines []string, list map[stri
 	return nil
 }
 
-// objection returns the first thing that sshd says against lines of configuration, or "".
-func (c *config) objection(ctx context.Context, lines ...string) (string, error) {
+// testLines returns sshd's first error for the configuration lines, or "".
+func (c *config) testLines(ctx context.Context, lines ...string) (string, error) {
 	if err := conffile.Apply(c.host, &conffile.File{Path: trialPath, Content: []byte(strings.Join(lines, "\n") + "\n"), Mode: 0o600}); err != nil {
 		return "", err
 	}
@@ -113,10 +113,10 @@ func (c *config) objection(ctx context.Context, lines ...string) (string, error)
 		return "", nil
 	}
 	said, _, _ := strings.Cut(strings.TrimSpace(string(r.Stderr)), "\n")
-	return cmp.Or(strings.TrimRight(said, ".\r "), "it does not say why"), nil
+	return cmp.Or(strings.TrimRight(said, ".\r "), "no reason given"), nil
 }
 
-// settings says which settings are left out because sshd refuses them. All others are in force.
+// settings reports the settings that were omitted because sshd rejects them.
 type settings struct{ config *config }
 
 // Name implements converge.Resource.
@@ -144,7 +144,7 @@ func (s *settings) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{}, err
 }
 
-// Apply implements converge.Resource: another version of sshd may take them by now.
+// Apply implements converge.Resource. It tests the settings again, since sshd may have been upgraded.
 func (s *settings) Apply(ctx context.Context) error {
 	list, err := s.config.findRejected(ctx)
 	if err != nil {

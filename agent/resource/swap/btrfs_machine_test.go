@@ -44,7 +44,7 @@ func TestKernelSwapsToAFileOnBtrfs(t *testing.T) {
 			t.Fatal(err)
 		}
 		flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		if err != nil || (flags&noCopy == 0) != copied || !copies(f) {
+		if err != nil || (flags&noCopy == 0) != copied || !onBtrfs(f) {
 			t.Errorf("%s has flags %#x, %v", name, flags, err)
 		}
 		if err := f.Close(); err != nil {

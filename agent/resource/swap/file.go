@@ -17,7 +17,7 @@ import (
 const (
 	// signature ends the first page of a swap area, whose size is that of the kernel's memory pages (mkswap(8)).
 	signature = "SWAPSPACE2"
-	// block is how much is written at a time where a file system cannot allocate without writing.
+	// block is the write size for file systems without fallocate.
 	block = 1 << 20
 	// spare is left free on the file system.
 	spare = 64 << 20
@@ -26,16 +26,16 @@ const (
 	compression = 0x4 | 0x400
 )
 
-// pages are the sizes that kernels have.
+// pages lists the possible page sizes.
 var pages = []int64{4 << 10, 16 << 10, 64 << 10}
 
-// swapFile is what is in the place of the swap file.
+// swapFile describes the file at the swap path.
 type swapFile struct {
 	exists, swap bool
-	// copied says that the file system writes what changes elsewhere, so that the kernel does not swap to the file.
-	copied bool
-	size   int64
-	mode   fs.FileMode
+	// copyOnWrite marks a copy-on-write file, which the kernel cannot swap to.
+	copyOnWrite bool
+	size        int64
+	mode        fs.FileMode
 }
 
 func inspectFile(h *host.Host, path string) (swapFile, error) {
@@ -60,9 +60,9 @@ func inspectFile(h *host.Host, path string) (swapFile, error) {
 	}
 	defer f.Close()
 	found := swapFile{exists: true, size: info.Size(), mode: info.Mode().Perm()}
-	if copies(f) {
+	if onBtrfs(f) {
 		flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		found.copied = err == nil && flags&noCopy == 0
+		found.copyOnWrite = err == nil && flags&noCopy == 0
 	}
 	for _, page := range pages {
 		b := make([]byte, len(signature))
@@ -73,24 +73,24 @@ func inspectFile(h *host.Host, path string) (swapFile, error) {
 	return found, nil
 }
 
-// copies reports whether a file is on btrfs.
-func copies(f *os.File) bool {
+// onBtrfs reports whether a file is on btrfs.
+func onBtrfs(f *os.File) bool {
 	var st unix.Statfs_t
 	return unix.Fstatfs(int(f.Fd()), &st) == nil && st.Type == unix.BTRFS_SUPER_MAGIC
 }
 
-// writeInPlace has btrfs write an empty file in place, as it must be for swapping (btrfs(5), "Swapfile support").
+// writeInPlace disables copy-on-write for an empty file (btrfs(5), "Swapfile support").
 func writeInPlace(f *os.File) error {
 	flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS)
 	if err != nil {
 		return err
 	}
-	// It takes neither beside the other, nor one for the other in one step.
+	// btrfs rejects NOCOW with compression flags, which must be cleared in a separate call.
 	flags &^= compression
 	return errors.Join(unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, flags), unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, flags|noCopy))
 }
 
-// allocate makes a file of a size without holes, which the kernel refuses to swap to.
+// allocate creates a file without holes, since the kernel cannot swap to a sparse file.
 func allocate(ctx context.Context, dir *os.Root, name string, size int64) error {
 	f, err := dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -101,7 +101,7 @@ func allocate(ctx context.Context, dir *os.Root, name string, size int64) error 
 	if err := unix.Fstatfs(int(f.Fd()), &st); err == nil && int64(st.Bavail)*st.Bsize < size+spare {
 		return errs.New(errs.Exhausted, "its file system has %d MiB left, and %d MiB are needed", int64(st.Bavail)*st.Bsize>>20, (size+spare)>>20)
 	}
-	if copies(f) {
+	if onBtrfs(f) {
 		if err := writeInPlace(f); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
-// none keeps the machine from swapping at all.
+// none disables all swap.
 type none struct{ host *host.Host }
 
 // Name implements converge.Resource.
@@ -98,7 +98,7 @@ func (n *none) Apply(ctx context.Context) error {
 		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(used)) {
-		err = errors.Join(err, off(ctx, n.host, path))
+		err = errors.Join(err, swapOff(ctx, n.host, path))
 	}
 	for i := range files {
 		err = errors.Join(err, conffile.Apply(n.host, &files[i]))
@@ -109,5 +109,5 @@ func (n *none) Apply(ctx context.Context) error {
 	return errors.Join(err, n.own().Apply(ctx))
 }
 
-// own is what removes our own swap files. What none itself took from fstab stays away.
-func (n *none) own() *left { return &left{host: n.host, keepTable: true} }
+// own returns the resource that removes the agent's swap files, without restoring fstab.
+func (n *none) own() *unlisted { return &unlisted{host: n.host, keepTable: true} }

@@ -26,15 +26,15 @@ const (
 	defaultPath = "/swapfile"
 	fstabPath   = "/etc/fstab"
 	unitDir     = systemdunit.Dir
-	// mark is what comments out a line of fstab.
+	// mark prefixes the fstab lines that the agent comments out.
 	mark = "#provisionr# "
 	// maxTable bounds what is read of fstab and /proc/swaps.
 	maxTable = 1 << 20
-	// swapoffTimeout bounds bringing back into memory what was swapped.
+	// swapoffTimeout bounds swapoff, which reads all swapped pages back.
 	swapoffTimeout = 10 * time.Minute
 )
 
-// New returns the resource for swap. Where it is left as it is, what we made earlier goes.
+// New returns the swap resources. If swap is not specified, they undo the agent's earlier changes.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	want := s.Pool.GetSwap()
 	switch {
@@ -44,7 +44,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		}
 		return []converge.Resource{sharedkernel.Refused("swap/all", "swap")}
 	case want == nil:
-		return []converge.Resource{&left{host: h}}
+		return []converge.Resource{&unlisted{host: h}}
 	case want.SizeMib == 0:
 		return []converge.Resource{&none{host: h}}
 	}
@@ -58,7 +58,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 			after = append(after, "filesystem/"+f.Path)
 		}
 	}
-	gone := &left{host: h, wanted: map[string]bool{unit: true}}
+	gone := &unlisted{host: h, wanted: map[string]bool{unit: true}}
 	return []converge.Resource{&swap{
 		host: h, after: after, path: path, size: int64(want.SizeMib) << 20, unit: unit,
 		file: conffile.File{Path: unitDir + unit, Content: []byte(
@@ -66,7 +66,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	}, gone}
 }
 
-// active returns what the machine swaps to, by path, with sizes in octets (proc_swaps(5)).
+// active returns the sizes of the active swap areas in bytes, by path (proc_swaps(5)).
 func active(h *host.Host) (map[string]int64, error) {
 	b, err := conffile.Read(h, "/proc/swaps", maxTable)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -89,7 +89,7 @@ func active(h *host.Host) (map[string]int64, error) {
 type swap struct {
 	host *host.Host
 	path string
-	// size is in octets.
+	// size is in bytes.
 	size int64
 	unit string
 	// after has the file systems that the file is on.
@@ -138,13 +138,13 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{}, s.occupied()
 	case found.size != s.size:
 		diffs = append(diffs, fmt.Sprintf("%s:\n-%d MiB\n+%d MiB", s.path, found.size>>20, s.size>>20))
-	case found.copied:
-		diffs = append(diffs, s.path+": btrfs does not write it in place")
+	case found.copyOnWrite:
+		diffs = append(diffs, s.path+": is copy-on-write, which btrfs cannot swap to")
 	case found.mode != 0o600:
 		diffs = append(diffs, fmt.Sprintf("%s: mode %#o, wanted 0600", s.path, found.mode))
 	}
 	if _, ok := used[s.path]; !ok {
-		diffs = append(diffs, "is not swapped to")
+		diffs = append(diffs, "is not active")
 	}
 	if u.File != "enabled" {
 		diffs = append(diffs, s.unit+" is not enabled")
@@ -171,11 +171,11 @@ func (s *swap) Apply(ctx context.Context) error {
 	if err := s.host.Units.DaemonReload(ctx); err != nil {
 		return err
 	}
-	if !found.exists || found.size != s.size || found.copied {
+	if !found.exists || found.size != s.size || found.copyOnWrite {
 		if err := s.remake(ctx); err != nil {
 			return err
 		}
-	} else if err := s.protect(); err != nil {
+	} else if err := s.restrictMode(); err != nil {
 		return err
 	}
 	u, err := s.host.Units.Unit(ctx, s.unit)
@@ -197,7 +197,7 @@ func (s *swap) Apply(ctx context.Context) error {
 	return s.host.Units.Start(ctx, s.unit)
 }
 
-func (s *swap) protect() error {
+func (s *swap) restrictMode() error {
 	dir, base, err := conffile.Parent(s.host, s.path, false)
 	if err != nil {
 		return err
@@ -206,14 +206,14 @@ func (s *swap) protect() error {
 	return dir.Chmod(base, 0o600)
 }
 
-// remake builds a new swap file next to the old one, after swapping to that has stopped.
+// remake deactivates and removes the old swap file, and builds a new one.
 func (s *swap) remake(ctx context.Context) error {
 	used, err := active(s.host)
 	if err != nil {
 		return err
 	}
 	if _, ok := used[s.path]; ok {
-		if err := off(ctx, s.host, s.path); err != nil {
+		if err := swapOff(ctx, s.host, s.path); err != nil {
 			return err
 		}
 	}
@@ -247,7 +247,7 @@ func (s *swap) remake(ctx context.Context) error {
 	return nil
 }
 
-func off(ctx context.Context, h *host.Host, path string) error {
+func swapOff(ctx context.Context, h *host.Host, path string) error {
 	if _, err := command.Run(ctx, h, host.Command{Path: "swapoff", Args: []string{path}, Timeout: swapoffTimeout}); err != nil {
 		return errs.New(errs.Unavailable, "cannot stop swapping to %s: %w", path, err).WithHint("check that the machine has enough free memory for the swapped pages")
 	}

@@ -99,7 +99,7 @@ func TestFile(t *testing.T) {
 	if err := os.Chmod(filepath.Join(m.host.Root, "srv/swap"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if d := m.check(r); d != "/srv/swap: mode 0644, wanted 0600\nis not swapped to" {
+	if d := m.check(r); d != "/srv/swap: mode 0644, wanted 0600\nis not active" {
 		t.Errorf("drift: %q", d)
 	}
 	if err := r.Apply(t.Context()); err != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// beforePath holds the values that parameters had before ours, by their files.
+// beforePath stores the original values of parameters, by file.
 const beforePath = conffile.StateDir + "/sysctl.json"
 
-// before is a parameter that we set.
+// before holds a parameter's original value and the one that the agent set.
 type before struct {
 	Was string `json:"was"`
 	Set string `json:"set"`
@@ -46,8 +46,7 @@ func writeBefore(h *host.Host, noted map[string]before) error {
 	return conffile.Apply(h, &conffile.File{Path: beforePath, Content: append(b, '\n'), Mode: 0o600})
 }
 
-// restore gives parameters that are no longer listed their values back, where nobody changed them since: after a boot they
-// have the system's anyway.
+// restore resets unlisted parameters to their original values, unless a reboot or another program has changed them since.
 func (r *parameters) restore(noted map[string]before, listed map[string]bool) error {
 	root, err := r.host.Open()
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// confPath comes after what packages and images bring, as 99-sysctl.conf: at boot the last value counts (sysctl.d(5)).
+	// confPath sorts after files such as 99-sysctl.conf, because the last value wins at boot (sysctl.d(5)).
 	confPath = "/etc/sysctl.d/99-zz-provisionr.conf"
 	procPath = "proc/sys"
 	// maxValue bounds what is read of a parameter; maxMatches how many a pattern may stand for.
@@ -33,7 +33,7 @@ const (
 	maxWatched = 256
 )
 
-// New returns the resource for all parameters, and one for each that the machine cannot have.
+// New returns one resource for all parameters, and a failing one for each that a container cannot set.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	r := &parameters{host: h}
 	var list []converge.Resource
@@ -48,11 +48,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return append(list, r)
 }
 
-// parameter is one as desired. Its name may have patterns of path.Match.
+// parameter is a desired setting. Its name may be a path.Match pattern.
 type parameter struct{ name, value string }
 
-// path returns the file below /proc/sys. Where the first separator is a slash, dots are part of the names; else the
-// other way round (sysctl.d(5)).
+// path returns the file below /proc/sys. Dots and slashes are swapped, unless the first separator is a slash (sysctl.d(5)).
 func (p parameter) path() string {
 	if i := strings.IndexAny(p.name, "./"); i >= 0 && p.name[i] == '/' {
 		return path.Clean(p.name)
@@ -126,8 +125,7 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(diffs...)}, err
 }
 
-// Apply implements converge.Resource. A parameter that cannot be set does not keep the others from being set. What each had
-// before is noted first, so that it gets that back when it is no longer listed.
+// Apply implements converge.Resource. It records the original values first. A failing parameter does not block the others.
 func (r *parameters) Apply(context.Context) error {
 	noted, err := readBefore(r.host)
 	if err != nil {
@@ -141,7 +139,7 @@ func (r *parameters) Apply(context.Context) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			failed = errors.Join(failed, errs.New(errs.NotFound, "cannot set %s: the kernel has no such parameter", p.name).
-				WithHint("correct the name, or list the module that brings it under modules"))
+				WithHint("correct the name, or list the module that provides it under modules"))
 		case err != nil:
 			return err
 		case !Same(now, p.value):
@@ -189,8 +187,7 @@ func set(sys *os.Root, p parameter, file string) error {
 	return errs.New(errs.Invalid, "cannot set %s to %q: %w", p.name, p.value, err)
 }
 
-// eachLiveValue calls f for each parameter that a name stands for, with the directory /proc/sys, the file within, the present value,
-// and why it cannot be read.
+// eachLiveValue calls f for each file in /proc/sys that a desired parameter matches, with its current value or read error.
 func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now string, err error) error) error {
 	if len(r.want) == 0 {
 		return nil
@@ -211,7 +208,7 @@ func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now s
 			return err
 		}
 		if p.pattern() {
-			// A parameter that is named itself is left out of patterns (sysctl.d(5)).
+			// An exact name overrides patterns (sysctl.d(5)).
 			files = slices.DeleteFunc(files, func(file string) bool {
 				return slices.ContainsFunc(r.want, func(o parameter) bool { return o.path() == file })
 			})
@@ -237,7 +234,7 @@ func expand(sys *os.Root, p parameter) ([]string, error) {
 	}
 	files, err := fs.Glob(sys.FS(), name)
 	if err != nil || len(files) > maxMatches {
-		return nil, errs.New(errs.Invalid, "cannot use kernel parameter %s: no pattern, or more than %d match", p.name, maxMatches)
+		return nil, errs.New(errs.Invalid, "cannot use kernel parameter %s: the pattern is invalid or has more than %d matches", p.name, maxMatches)
 	}
 	return files, nil
 }

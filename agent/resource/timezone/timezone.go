@@ -17,11 +17,11 @@ const (
 	zoneDir  = "/usr/share/zoneinfo/"
 )
 
-// New returns the resource for the time zone, or what gives the machine back its own.
+// New returns a resource that sets the time zone or restores the original.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	zone := s.Pool.GetTimezone()
 	if zone == "" {
-		return []converge.Resource{&left{h}}
+		return []converge.Resource{&unlisted{h}}
 	}
 	r := &timezone{host: h, zone: zone}
 	if distribution := s.Machine.GetOs().GetDistribution(); distribution == "debian" || distribution == "ubuntu" {
@@ -33,7 +33,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 type timezone struct {
 	host *host.Host
 	zone string
-	// name is nil where the distribution has no such file.
+	// name is /etc/timezone, or nil if the distribution does not use it.
 	name *conffile.File
 	seen conffile.Seen
 }
@@ -55,7 +55,7 @@ func (r *timezone) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (r *timezone) Check(context.Context) (converge.Diff, error) {
-	// timedatectl(1) makes the same link relative to its place.
+	// timedatectl(1) creates a relative link, which is accepted too.
 	text, err := conffile.CheckLink(r.host, linkPath, ".."+zoneDir+r.zone, nil)
 	if err == nil && text != "" {
 		text, err = conffile.CheckLink(r.host, linkPath, zoneDir+r.zone, nil)

@@ -15,8 +15,7 @@ import (
 const (
 	// keepaliveEvery keeps the usual NAT mappings for UDP open.
 	keepaliveEvery = 25 * time.Second
-	// stale is how long after a handshake a peer counts as lost: WireGuard's REJECT_AFTER_TIME. Before that, an endpoint that
-	// differs is where the peer really is.
+	// stale is WireGuard's REJECT_AFTER_TIME. A peer with a more recent handshake keeps its endpoint, since it may have roamed.
 	stale = 3 * time.Minute
 	// shownKey is the length of an abbreviated public key.
 	shownKey = 8
@@ -35,7 +34,7 @@ type devicePeer struct {
 	endpoint  netip.AddrPort
 	allowed   []netip.Prefix
 	keepalive time.Duration
-	// handshake is when the last one was; the zero value if there was none.
+	// handshake is the time of the last handshake, or zero.
 	handshake time.Time
 }
 
@@ -49,11 +48,11 @@ type deviceChange struct {
 // peerChange adds, changes or removes a peer.
 type peerChange struct {
 	key [keySize]byte
-	// update leaves alone a peer that is gone meanwhile.
+	// update changes a peer only if it still exists.
 	remove, update bool
 	endpoint       netip.AddrPort
 	keepalive      *time.Duration
-	// replace takes all ranges away before allowed are added.
+	// replace clears the peer's ranges before adding allowed.
 	replace bool
 	allowed []netip.Prefix
 }
@@ -85,7 +84,7 @@ func configureDevice(link rtnl.Link, change deviceChange) error {
 	return nil
 }
 
-// compare returns what makes a device as desired, and the same for people. Lines is empty where nothing differs.
+// compare returns the required change and its diff, which is empty if the device is correct.
 func (c *config) compare(d *device, key *ecdh.PrivateKey, now time.Time) (change deviceChange, lines []string) {
 	if private := [keySize]byte(key.Bytes()); d.private != private {
 		change.private = &private
@@ -111,19 +110,19 @@ func (c *config) compare(d *device, key *ecdh.PrivateKey, now time.Time) (change
 	for i := range d.peers {
 		if k := d.peers[i].key; present[k] != nil {
 			change.peers = append(change.peers, peerChange{key: k, remove: true})
-			lines = append(lines, "-peer "+shown(k))
+			lines = append(lines, "-peer "+abbreviate(k))
 		}
 	}
 	return change, lines
 }
 
-// compare is config.compare of one peer; have is nil where it is missing.
+// compare is like config.compare for one peer. A nil have means that the peer is missing.
 func (p *peer) compare(have *devicePeer, keepalive bool, now time.Time) (peerChange, []string) {
 	interval := time.Duration(0)
 	if keepalive && p.endpoint.IsValid() {
 		interval = keepaliveEvery
 	}
-	name := p.name + " " + shown(p.key)
+	name := p.name + " " + abbreviate(p.key)
 	if have == nil {
 		pc := peerChange{key: p.key, endpoint: p.endpoint, keepalive: &interval, replace: true, allowed: p.allowed}
 		return pc, []string{fmt.Sprintf("+peer %s endpoint %s allowed %s", name, text(p.endpoint), ranges(p.allowed))}
@@ -145,8 +144,10 @@ func (p *peer) compare(have *devicePeer, keepalive bool, now time.Time) (peerCha
 	return pc, lines
 }
 
-// shown abbreviates a public key for display.
-func shown(key [keySize]byte) string { return base64.StdEncoding.EncodeToString(key[:])[:shownKey] }
+// abbreviate abbreviates a public key for display.
+func abbreviate(key [keySize]byte) string {
+	return base64.StdEncoding.EncodeToString(key[:])[:shownKey]
+}
 
 func text(e netip.AddrPort) string {
 	if !e.IsValid() {

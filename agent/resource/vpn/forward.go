@@ -14,12 +14,12 @@ import (
 const (
 	forward4 = "/proc/sys/net/ipv4/ip_forward"
 	forward6 = "/proc/sys/net/ipv6/conf/all/forwarding"
-	// forwardedPath lists the settings that we switched on, one a line: those that were on before stay.
+	// forwardedPath lists the settings that the agent enabled, one per line, so that only those are disabled again.
 	forwardedPath = stateDir + "/forwarded"
 	maxForwarded  = 4 << 10
 )
 
-// switches are the settings of the kernel (ip-sysctl) that a gateway or relay needs for its families of addresses.
+// switches returns the kernel settings (ip-sysctl) that a gateway or relay needs for its address family.
 func (c *config) switches() []string {
 	if !c.forward {
 		return nil
@@ -48,10 +48,10 @@ func (t *tunnel) checkForwarding() (string, error) {
 	return strings.Join(lines, "\n"), nil
 }
 
-// applyForwarding switches forwarding on, and off again where we switched it on.
+// applyForwarding enables forwarding, or disables it if the agent enabled it and no longer needs it.
 func (t *tunnel) applyForwarding() error {
 	if !t.config.forward {
-		return unforward(t.host)
+		return restoreForwarding(t.host)
 	}
 	for _, path := range t.config.switches() {
 		on, err := isOn(t.host, path)
@@ -69,7 +69,7 @@ func (t *tunnel) applyForwarding() error {
 	return nil
 }
 
-func unforward(h *host.Host) error {
+func restoreForwarding(h *host.Host) error {
 	list, err := conffile.Read(h, forwardedPath, maxForwarded)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

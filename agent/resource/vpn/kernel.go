@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// generic is the header of messages of generic netlink: command, version, two bytes reserved.
+	// A generic netlink header has a command, a version and two reserved bytes.
 	sizeofGenericHeader = 4
 	wireguardVersion    = 1
-	// maxRanges bounds what goes into one message: the length of an attribute has 16 bits, and a range takes 44 bytes at most.
+	// maxRanges bounds the ranges per message: an attribute's length has 16 bits, and a range takes up to 44 bytes.
 	maxRanges = 512
-	// maxPeers bounds them together with their own attributes, of less than 120 bytes.
+	// maxPeers bounds the peers per message, each of which adds less than 120 bytes.
 	maxPeers = 128
 )
 
@@ -71,7 +71,7 @@ func readKernel(link string) (*device, error) {
 	return d, nil
 }
 
-// add takes in one message of a device.
+// add merges one message of a device dump.
 func (d *device) add(body []byte) error {
 	a, err := netlink.Parse(body)
 	if err != nil {
@@ -146,7 +146,7 @@ func encodeEndpoint(e netip.AddrPort) []byte {
 	return b
 }
 
-// configureKernel changes what the kernel has, in as many messages as the change needs.
+// configureKernel applies a change to a kernel device, in several messages if needed.
 func configureKernel(link string, change deviceChange) error {
 	w, err := dialKernel()
 	if err != nil {
@@ -180,7 +180,7 @@ func configureKernel(link string, change deviceChange) error {
 	return nil
 }
 
-// batches splits changes so that each batch fits into a message. A peer with very many ranges gets them one part after another.
+// batches splits changes to fit into messages. A peer with many ranges may span several.
 func batches(changes []peerChange) [][]peerChange {
 	var all [][]peerChange
 	var batch []peerChange

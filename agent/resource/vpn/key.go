@@ -40,12 +40,12 @@ func readKey(h *host.Host) (*ecdh.PrivateKey, error) {
 	}
 	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(text)))
 	if err != nil || len(raw) != keySize {
-		return nil, errs.New(errs.Internal, "cannot read %s: not a key in base64", keyPath).WithHint("remove the file: a new key is made")
+		return nil, errs.New(errs.Internal, "cannot read %s: not a key in base64", keyPath).WithHint("remove the file to generate a new key")
 	}
 	return ecdh.X25519().NewPrivateKey(raw)
 }
 
-// makeKey makes a key and keeps it. The bits are set as WireGuard does (RFC 7748 section 5), so that it shows the same key.
+// makeKey generates and stores a key. It is clamped as WireGuard does (RFC 7748 section 5), so that it reads back unchanged.
 func makeKey(h *host.Host) (*ecdh.PrivateKey, error) {
 	raw := make([]byte, keySize)
 	rand.Read(raw)

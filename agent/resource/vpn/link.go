@@ -18,11 +18,11 @@ import (
 const (
 	kernelKind    = "wireguard"
 	userspaceKind = "tun"
-	// routeMetric keeps our routes apart from those of the system: none of theirs is replaced, and their shorter ones win.
+	// routeMetric keeps VPN routes from replacing system routes, which win if their metric is lower.
 	routeMetric = 51
 )
 
-// ensureLink makes the interface: the kernel's, or where the kernel has none, that of our program.
+// ensureLink creates the interface in the kernel, or in user space if the kernel lacks WireGuard.
 func (t *tunnel) ensureLink(ctx context.Context, c *rtnl.Conn) (rtnl.Link, error) {
 	if err := t.markInstalled(); err != nil {
 		return rtnl.Link{}, err
@@ -49,8 +49,8 @@ func (t *tunnel) ensureLink(ctx context.Context, c *rtnl.Conn) (rtnl.Link, error
 	return link, err
 }
 
-// network is what differs of the interface beside WireGuard itself.
-type network struct {
+// linkChange lists the required changes to the interface's MTU, addresses and routes.
+type linkChange struct {
 	link                       rtnl.Link
 	mtu                        int
 	newAddresses, oldAddresses []rtnl.Address
@@ -58,8 +58,8 @@ type network struct {
 }
 
 // differences compares the interface with the desired one. We manage all its addresses and routes except the kernel's.
-func (t *tunnel) differences(c *rtnl.Conn, link rtnl.Link) (*network, error) {
-	n := &network{link: link, mtu: t.config.mtu}
+func (t *tunnel) differences(c *rtnl.Conn, link rtnl.Link) (*linkChange, error) {
+	n := &linkChange{link: link, mtu: t.config.mtu}
 	addresses, err := c.Addresses()
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (t *tunnel) differences(c *rtnl.Conn, link rtnl.Link) (*network, error) {
 	return n, nil
 }
 
-func (n *network) text() string {
+func (n *linkChange) text() string {
 	var lines []string
 	if n.link.MTU != n.mtu {
 		lines = append(lines, fmt.Sprintf("-mtu %d", n.link.MTU), fmt.Sprintf("+mtu %d", n.mtu))
@@ -117,7 +117,7 @@ func (n *network) text() string {
 	return "interface " + Link + ":\n" + strings.Join(lines, "\n")
 }
 
-func (n *network) apply(c *rtnl.Conn) error {
+func (n *linkChange) apply(c *rtnl.Conn) error {
 	for _, r := range n.oldRoutes {
 		if err := c.DeleteRoute(r); err != nil {
 			return err
@@ -151,8 +151,8 @@ func (n *network) apply(c *rtnl.Conn) error {
 	return nil
 }
 
-// undo returns the commands that bring back what differs, in the opposite order.
-func (n *network) undo() [][]string {
+// undo returns the commands that revert the change.
+func (n *linkChange) undo() [][]string {
 	var all [][]string
 	route := func(verb string, r rtnl.Route) {
 		all = append(all, []string{"ip", "route", verb, r.To.String(), "dev", Link, "metric", strconv.Itoa(int(r.Metric))})

@@ -28,22 +28,21 @@ type config struct {
 	peers []peer
 	// routes are the ranges beyond the VPN's own, sorted.
 	routes []netip.Prefix
-	// keepalive says that the machine is behind NAT and keeps its peers' way back open.
+	// keepalive is set behind NAT, to keep the mappings open.
 	keepalive bool
 	forward   bool
 }
 
-// peer is another end.
 type peer struct {
 	name string
 	key  [keySize]byte
-	// endpoint is the zero value where only the peer can begin.
+	// endpoint is the zero value if only the peer can initiate a handshake.
 	endpoint netip.AddrPort
 	// allowed are the ranges that are behind it, sorted.
 	allowed []netip.Prefix
 }
 
-// plan decides what the interface of a machine is. Its address may be missing yet: the zero config.
+// plan returns the desired interface, or the zero config if the machine has no VPN address yet.
 func plan(s *desired.State) (config, error) {
 	m := s.Machine.GetVpn()
 	if m.GetAddress() == "" {
@@ -73,8 +72,8 @@ func plan(s *desired.State) (config, error) {
 	return c, nil
 }
 
-// mesh makes the peers: nodes of their own first, then what is behind relays. A range belongs to one peer alone: to the first
-// that has it, in order of name; what is behind this machine itself, to none.
+// mesh adds the direct peers, and then assigns relayed nodes to their relays. Each range goes to the first peer by name that claims it,
+// except the ranges behind this machine.
 func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 	self := s.Machine.MachineId
 	taken := make(map[netip.Prefix]bool)
@@ -117,7 +116,7 @@ func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 	for _, n := range behind {
 		i, ok := relays[n.Via]
 		if !ok {
-			continue // behind a relay that is behind another: unreachable, as the servers have it
+			continue // relays do not chain, so the node is unreachable
 		}
 		if err := c.allow(&c.peers[i], n, cidr, taken); err != nil {
 			return err
@@ -146,7 +145,7 @@ func newPeer(n *agentv1.VpnNode) (peer, error) {
 	return p, nil
 }
 
-// allow gives a node's address and ranges to a peer, and routes the ranges that the VPN's own does not hold.
+// allow assigns a node's address and ranges to a peer, and adds routes for ranges outside the VPN's own.
 func (c *config) allow(p *peer, n *agentv1.VpnNode, cidr netip.Prefix, taken map[netip.Prefix]bool) error {
 	address, err := netip.ParseAddr(n.Address)
 	if err != nil {

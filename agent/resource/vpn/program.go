@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// program is the name that servers hold the userspace WireGuard by.
+	// program is the servers' name for the user-space WireGuard binary.
 	program  = "wireguard"
 	unit     = "provisionr-wireguard@" + Link + ".service"
 	unitPath = "/etc/systemd/system/provisionr-wireguard@.service"
-	// installedPath says that there is, or was, an interface of ours.
+	// installedPath exists from before the interface is created until it has been removed.
 	installedPath = stateDir + "/installed"
 )
 
-// unitText runs the program. The directory of its socket is root's alone, and outlives it: others may have sockets there.
+// unitText runs the program. Its socket directory is private to root, and is preserved because other programs may share it.
 const unitText = `# Managed by provisionr-agent.
 [Unit]
 Description=Userspace WireGuard on %i
@@ -51,7 +51,7 @@ func (t *tunnel) markInstalled() error {
 	return conffile.Apply(t.host, &conffile.File{Path: installedPath, Mode: 0o600})
 }
 
-// programPath is where the program of the desired state's hash belongs; "" where no server has one.
+// programPath returns the local path of the desired program version, or "" if no server has one.
 func programPath(s *desired.State) string {
 	sha := s.Machine.GetPrograms()[program+"/"+runtime.GOARCH]
 	if len(sha) != sha256.Size {

@@ -16,16 +16,15 @@ import (
 
 const (
 	socketDir = "/var/run/wireguard/"
-	// socketTimeout bounds a conversation with the program, which is on this machine.
+	// socketTimeout bounds a request to the user-space process.
 	socketTimeout = 10 * time.Second
 )
 
-// readUserspace asks the program that carries an interface, in WireGuard's cross-platform protocol
-// (https://www.wireguard.com/xplatform/).
+// readUserspace queries the user-space process with WireGuard's cross-platform protocol (https://www.wireguard.com/xplatform/).
 func readUserspace(link string) (*device, error) {
 	d := &device{}
 	var peer *devicePeer
-	err := converse(link, "get=1\n", func(key, value string) (err error) {
+	err := callUserspace(link, "get=1\n", func(key, value string) (err error) {
 		if key == "public_key" {
 			d.peers = append(d.peers, devicePeer{})
 			peer = &d.peers[len(d.peers)-1]
@@ -62,7 +61,7 @@ func readUserspace(link string) (*device, error) {
 	return d, err
 }
 
-// configureUserspace changes what the program has.
+// configureUserspace applies a change to a user-space device.
 func configureUserspace(link string, change deviceChange) error {
 	var b strings.Builder
 	b.WriteString("set=1\n")
@@ -94,11 +93,11 @@ func configureUserspace(link string, change deviceChange) error {
 			fmt.Fprintf(&b, "allowed_ip=%s\n", a)
 		}
 	}
-	return converse(link, b.String(), func(string, string) error { return nil })
+	return callUserspace(link, b.String(), func(string, string) error { return nil })
 }
 
-// converse sends a request and calls f for each line of the reply. The errno line becomes the error.
-func converse(link, request string, f func(key, value string) error) (err error) {
+// callUserspace sends a request and calls f for each line of the reply. The errno line becomes the error.
+func callUserspace(link, request string, f func(key, value string) error) (err error) {
 	c, err := net.DialTimeout("unix", socketDir+link+".sock", socketTimeout)
 	if err != nil {
 		return err

@@ -17,14 +17,14 @@ import (
 // Link is the name of the interface.
 const Link = "pvn0"
 
-// New returns the resources for the VPN: the key, and once an address was assigned, the interface. A machine that has left
-// its VPN has what removes both; one that never was in one has none.
+// New returns resources for the key and, once an address is assigned, the interface. For a machine that has left its VPN, it returns one
+// that removes both.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	if s.Machine.GetVpn() == nil {
 		if !conffile.Exists(h, keyPath) && !conffile.Exists(h, installedPath) {
 			return nil
 		}
-		return []converge.Resource{&left{tunnel: tunnel{host: h}}}
+		return []converge.Resource{&unlisted{tunnel: tunnel{host: h}}}
 	}
 	k := &keyPair{host: h}
 	c, err := plan(s)
@@ -32,7 +32,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case err == nil && !c.address.IsValid() && !conffile.Exists(h, installedPath):
 		return []converge.Resource{k}
 	case err == nil && !c.address.IsValid():
-		return []converge.Resource{k, &left{tunnel: tunnel{host: h}, keepKey: true}}
+		return []converge.Resource{k, &unlisted{tunnel: tunnel{host: h}, keepKey: true}}
 	}
 	return []converge.Resource{k, &tunnel{host: h, programs: s.Programs, path: programPath(s), config: c, broken: err}}
 }
@@ -70,10 +70,10 @@ func (k *keyPair) Triggers() []converge.Trigger {
 type tunnel struct {
 	host     *host.Host
 	programs desired.Programs
-	// path is where the wanted program is, or will be; empty where no server has one.
+	// path is the result of programPath.
 	path   string
 	config config
-	// broken is why there is no config.
+	// broken is the error from planning config.
 	broken error
 }
 
@@ -129,7 +129,7 @@ func (t *tunnel) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(diffs, n.text(), f)...)}, nil
 }
 
-// checkDevice returns what has to be configured, and shows it.
+// checkDevice returns the required WireGuard change and its diff.
 func (t *tunnel) checkDevice(link rtnl.Link) (deviceChange, string, error) {
 	key, err := readKey(t.host)
 	if err != nil {
@@ -153,7 +153,7 @@ func (t *tunnel) checkDevice(link rtnl.Link) (deviceChange, string, error) {
 	return change, diff, nil
 }
 
-// Apply implements converge.Resource. Routes come last: nothing is led into the interface before it works.
+// Apply implements converge.Resource. Routes are added after the peers, so that no traffic enters the interface before it works.
 func (t *tunnel) Apply(ctx context.Context) error {
 	if t.broken != nil {
 		return t.broken
@@ -186,7 +186,7 @@ func (t *tunnel) Apply(ctx context.Context) error {
 	return t.applyForwarding()
 }
 
-// Guard implements converge.Guarded. Peers that come and go cut nobody off.
+// Guard implements converge.Guarded. Adding or removing a peer needs no confirmation.
 func (t *tunnel) Guard() converge.Guard {
 	return converge.Guard{Fingerprint: t.config.fingerprint(), Inbound: []uint16{22}}
 }

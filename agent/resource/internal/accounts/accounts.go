@@ -19,7 +19,7 @@ import (
 // maxFile bounds each database: some ten thousand accounts.
 const maxFile = 4 << 20
 
-// DB is what the databases held when they were read.
+// DB is a snapshot of both files.
 type DB struct {
 	users  map[string]User
 	groups map[string]Group
@@ -39,7 +39,7 @@ type Group struct {
 	Members []string
 }
 
-// Reader reads the databases, again only when they changed. It is safe for several goroutines.
+// Reader caches the databases until they change. It is safe for concurrent use.
 type Reader struct {
 	host *host.Host
 
@@ -75,10 +75,10 @@ func (r *Reader) Load() (*DB, error) {
 	return r.last, nil
 }
 
-// stat looks at both files; a missing one has the zero value.
+// stat returns the status of both files, with a zero value for a missing one.
 func (r *Reader) stat() ([2]syscall.Stat_t, error) {
 	var stats [2]syscall.Stat_t
-	// Only a sign of change is looked for here, in a directory that is root's: the files themselves are read with care.
+	// A plain lstat is safe here: /etc belongs to root, and the result only detects changes.
 	plain := true
 	for i, name := range []string{"/etc/passwd", "/etc/group"} {
 		err := syscall.Lstat(filepath.Join(r.host.Root, name), &stats[i])
@@ -123,7 +123,7 @@ func read(h *host.Host, name string) (string, error) {
 	return string(b), nil
 }
 
-// parse leaves out lines that are no accounts; of several lines with one name the first counts, as in getpwnam(3).
+// parse skips invalid lines. The first entry for a name wins, as in getpwnam(3).
 func parse(passwd, group string) *DB {
 	db := &DB{users: make(map[string]User), groups: make(map[string]Group)}
 	for line := range strings.Lines(passwd) {
@@ -158,7 +158,7 @@ func (db *DB) User(name string) (User, bool) {
 	return u, ok
 }
 
-// Taken reports whether an account has the number.
+// Taken reports whether a UID is in use.
 func (db *DB) Taken(uid int) bool {
 	for _, u := range db.users {
 		if u.UID == uid {
@@ -174,7 +174,7 @@ func (db *DB) Group(name string) (Group, bool) {
 	return g, ok
 }
 
-// UID returns an account's number. Root is 0 also where there is no passwd file.
+// UID returns an account's UID. Root is 0 even without a passwd file.
 func (db *DB) UID(name string) (int, bool) {
 	if u, ok := db.users[name]; ok {
 		return u.UID, true
@@ -182,7 +182,7 @@ func (db *DB) UID(name string) (int, bool) {
 	return 0, name == "root"
 }
 
-// GID returns a group's number. Root is 0 also where there is no group file.
+// GID returns a group's GID. Root is 0 even without a group file.
 func (db *DB) GID(name string) (int, bool) {
 	if g, ok := db.groups[name]; ok {
 		return g.GID, true
@@ -190,7 +190,7 @@ func (db *DB) GID(name string) (int, bool) {
 	return 0, name == "root"
 }
 
-// Belongs reports whether the user is in the group, be it as its first one.
+// Belongs reports whether the group is the user's primary group or a supplementary one.
 func (db *DB) Belongs(u User, group string) bool {
 	g, ok := db.groups[group]
 	return ok && (g.GID == u.GID || slices.Contains(g.Members, u.Name))

@@ -10,13 +10,13 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// madePath has, by name, the numbers of the groups that we made.
+// madePath stores the GIDs of the groups that the agent created, by name.
 const madePath = conffile.StateDir + "/groups.json"
 
-// making is held while a note is changed: groups are made for themselves and for accounts.
+// making guards madePath, which both group and user resources update.
 var making sync.Mutex
 
-// MadeGroups returns the numbers of the groups that we made, by name. What cannot be understood counts as nothing: such groups stay.
+// MadeGroups returns the GIDs of the groups that the agent created. A corrupt record counts as empty, so its groups are kept.
 func MadeGroups(h *host.Host) (map[string]int, error) {
 	b, err := conffile.Read(h, madePath, maxFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -54,7 +54,7 @@ func (r *Reader) NoteGroup(name string, ours bool) error {
 	return conffile.Apply(r.host, &conffile.File{Path: madePath, Content: append(b, '\n'), Mode: 0o600})
 }
 
-// Uses names an account that has the group, as its first one or as another, or "".
+// Uses returns an account that belongs to the group, or "".
 func (db *DB) Uses(g Group) string {
 	if len(g.Members) > 0 {
 		return g.Members[0]

@@ -1,9 +1,9 @@
 package accounts
 
-// FirstOf returns an account, other than the one named, that has the group as its first one; "" if there is none.
-func (db *DB) FirstOf(gid int, but string) string {
+// FirstOf returns an account other than except whose primary group is gid, or "".
+func (db *DB) FirstOf(gid int, except string) string {
 	for name, u := range db.users {
-		if u.GID == gid && name != but {
+		if u.GID == gid && name != except {
 			return name
 		}
 	}

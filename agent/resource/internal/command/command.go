@@ -11,10 +11,10 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// maxTail bounds how much of a program's last words an error carries.
+// maxTail bounds the program output in an error, in bytes.
 const maxTail = 512
 
-// Run runs c and returns its standard output. An exit code other than 0 is an error that carries the program's last words.
+// Run runs c and returns its standard output. A non-zero exit code is an error that includes the end of the output.
 func Run(ctx context.Context, h *host.Host, c host.Command) ([]byte, error) {
 	r, err := h.Commands.Run(ctx, c)
 	if err != nil {
@@ -26,7 +26,7 @@ func Run(ctx context.Context, h *host.Host, c host.Command) ([]byte, error) {
 	return r.Stdout, nil
 }
 
-// Tail returns the last words of a program on one line: of standard error, or of standard output where that is empty.
+// Tail returns the end of standard error on one line, or of standard output if that is empty.
 func Tail(r host.Result) string {
 	out := bytes.TrimSpace(r.Stderr)
 	if len(out) == 0 {

@@ -1,5 +1,5 @@
-// Package fetch fetches files by their digest over HTTP: from the first of several URLs that has them, through the machine's
-// proxy, within a bound of size and of silence. What was interrupted is resumed. Nothing is handed on before it is verified.
+// Package fetch downloads files over HTTP and verifies their digest. It tries URLs in order, uses the machine's proxy, limits size and
+// idle time, and resumes interrupted transfers.
 package fetch
 
 import (
@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// silence is how long a transfer may stand still.
-	silence        = 45 * time.Second
-	maxValidator   = 512
-	validatorAfter = ".validator"
+	// silence is how long a transfer may go without receiving data.
+	silence         = 45 * time.Second
+	maxValidator    = 512
+	validatorSuffix = ".validator"
 )
 
-// Client fetches. It is safe for several goroutines.
+// Client downloads files. It is safe for concurrent use.
 type Client struct {
-	// ways are tried in turn until a server answers.
-	ways    []*transport
-	silence time.Duration
+	// transports are tried in turn until a server answers.
+	transports []*transport
+	silence    time.Duration
 }
 
 // New returns a Client for a machine. A proxy for all programs is used for every host not in noProxy. A proxy for packages only is
@@ -44,10 +44,10 @@ func New(m *agentv1.MachineComponent) (*Client, error) {
 	}
 	c := &Client{silence: silence}
 	if m.GetHttpProxy() == "" || !m.GetProxyEnvironment() {
-		c.ways = append(c.ways, &transport{})
+		c.transports = append(c.transports, &transport{})
 	}
 	if m.GetHttpProxy() != "" {
-		c.ways = append(c.ways, &transport{proxy: via, noProxy: m.GetNoProxy()})
+		c.transports = append(c.transports, &transport{proxy: via, noProxy: m.GetNoProxy()})
 	}
 	return c, nil
 }
@@ -76,13 +76,13 @@ func Direct(u *url.URL, noProxy []string) bool {
 
 // Bytes fetches at most max bytes whose hash is sum.
 func (c *Client) Bytes(ctx context.Context, urls []string, sum []byte, max int64) ([]byte, error) {
-	return each(urls, func(u string) ([]byte, error) {
+	return tryEach(urls, func(u string) ([]byte, error) {
 		var b bytes.Buffer
 		if err := c.transfer(ctx, u, 0, "", func(resp *http.Response) error {
 			if resp.StatusCode != http.StatusOK {
 				return status(resp)
 			}
-			return limited(&b, resp.Body, max)
+			return copyLimited(&b, resp.Body, max)
 		}); err != nil {
 			return nil, err
 		}
@@ -93,8 +93,8 @@ func (c *Client) Bytes(ctx context.Context, urls []string, sum []byte, max int64
 	})
 }
 
-// each tries URLs in turn, and returns what all of them said where none works.
-func each[T any](urls []string, f func(string) (T, error)) (T, error) {
+// tryEach tries URLs in order until one succeeds. If none does, the error lists every failure.
+func tryEach[T any](urls []string, f func(string) (T, error)) (T, error) {
 	var failed []error
 	var zero T
 	kind := errs.Unavailable
@@ -133,11 +133,11 @@ func status(resp *http.Response) error {
 	return errs.New(kind, "the server answers %s", resp.Status)
 }
 
-// transfer makes one request, from an offset on, and ends it when it stands still.
+// transfer requests the bytes from offset onwards and passes the response to f. It cancels a stalled request.
 func (c *Client) transfer(ctx context.Context, u string, offset int64, validator string, f func(*http.Response) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stalled := time.AfterFunc(c.silence, func() { cancel(fmt.Errorf("nothing came for %s", c.silence)) })
+	stalled := time.AfterFunc(c.silence, func() { cancel(fmt.Errorf("no data received for %s", c.silence)) })
 	defer stalled.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u, nil)
 	if err != nil {
@@ -149,7 +149,7 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 			req.Header.Set("If-Range", validator)
 		}
 	}
-	resp, err := c.answer(ctx, req)
+	resp, err := c.send(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -166,10 +166,10 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 	return f(resp)
 }
 
-// answer returns the first answer that any way brings.
-func (c *Client) answer(ctx context.Context, req *http.Request) (*http.Response, error) {
+// send returns the response of the first transport that gets one.
+func (c *Client) send(ctx context.Context, req *http.Request) (*http.Response, error) {
 	var failed []error
-	for _, way := range c.ways {
+	for _, way := range c.transports {
 		resp, err := way.do(ctx, req)
 		if err == nil {
 			return resp, nil
@@ -183,7 +183,7 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-func limited(w io.Writer, r io.Reader, max int64) error {
+func copyLimited(w io.Writer, r io.Reader, max int64) error {
 	n, err := io.Copy(w, io.LimitReader(r, max+1))
 	if err == nil && n > max {
 		return errs.New(errs.Exhausted, "it is larger than %d bytes", max)
@@ -191,16 +191,16 @@ func limited(w io.Writer, r io.Reader, max int64) error {
 	return err
 }
 
-// File fetches into a file below root, of at most max bytes whose hash is sum. What is in the file already is taken for the
-// beginning. On an error other than of the hash the file stays, for the next try.
+// File downloads at most max bytes with hash sum to a file below root, resuming after any existing content. After an error the content is
+// kept for the next attempt, unless its hash or size was wrong.
 func (c *Client) File(ctx context.Context, root *os.Root, name string, urls []string, sum []byte, max int64) error {
 	f, err := root.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	p := &part{client: c, root: root, name: name + validatorAfter, file: f, sum: sum, max: max}
-	_, err = each(urls, func(u string) (struct{}, error) { return struct{}{}, p.from(ctx, u) })
+	p := &part{client: c, root: root, name: name + validatorSuffix, file: f, sum: sum, max: max}
+	_, err = tryEach(urls, func(u string) (struct{}, error) { return struct{}{}, p.fetchFrom(ctx, u) })
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func TestSilence(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.silence = 50 * time.Millisecond
-	if _, err := c.Bytes(t.Context(), []string{s.URL}, nil, 100); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "nothing came for") {
+	if _, err := c.Bytes(t.Context(), []string{s.URL}, nil, 100); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "no data received for") {
 		t.Error(err)
 	}
 }
@@ -145,12 +145,12 @@ func TestWays(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, way := range client.ways {
+			for _, way := range client.transports {
 				way.tls = secure.Client().Transport.(*http.Transport).TLSClientConfig
 				way.resolve = func(string) string { return secure.Listener.Addr().String() }
 			}
 			if name == "second way" {
-				client.ways[0].resolve = func(string) string { return "127.0.0.1:1" }
+				client.transports[0].resolve = func(string) string { return "127.0.0.1:1" }
 			}
 			counter.opened = 0
 			got, err := client.Bytes(t.Context(), []string{c.url}, sum[:], 100)

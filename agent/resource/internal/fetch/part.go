@@ -25,8 +25,8 @@ type part struct {
 	max    int64
 }
 
-// from fetches the missing bytes from one URL. If bytes from different sources do not match the hash, it starts over once.
-func (p *part) from(ctx context.Context, u string) error {
+// fetchFrom fetches the missing bytes from one URL. If bytes from different sources do not match the hash, it starts over once.
+func (p *part) fetchFrom(ctx context.Context, u string) error {
 	have, err := p.size()
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (p *part) size() (int64, error) {
 
 func (p *part) resume(ctx context.Context, u string, have int64) error {
 	if have > 0 {
-		// All may be there: the agent may have died before it was used.
+		// The file may be complete if the agent died before installing it.
 		if p.verify() == nil {
 			return nil
 		}
@@ -90,7 +90,7 @@ func (p *part) resume(ctx context.Context, u string, have int64) error {
 		if err := p.root.WriteFile(p.name, []byte(u+"\n"+tag), 0o600); err != nil {
 			return err
 		}
-		return limited(p.file, resp.Body, p.max-have)
+		return copyLimited(p.file, resp.Body, p.max-have)
 	})
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (p *part) resume(ctx context.Context, u string, have int64) error {
 	return p.verify()
 }
 
-// validator returns that of the file's bytes, if they are from u.
+// validator returns the ETag of the partial content if it came from u.
 func (p *part) validator(u string) (string, error) {
 	content, err := p.root.ReadFile(p.name)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -18,22 +18,21 @@ import (
 
 const (
 	maxRedirects = 5
-	// openTimeout bounds the way to a server: connections, the proxy's answer, the TLS handshake.
+	// openTimeout bounds dialling, the proxy's CONNECT and the TLS handshake together.
 	openTimeout = 20 * time.Second
 )
 
-// transport makes requests of one connection each (RFC 9112). The one of net/http does far more, and is a megabyte of the
-// agent.
+// transport makes one request per connection (RFC 9112). http.Transport would add a megabyte to the agent.
 type transport struct {
 	// proxy is nil if there is none.
 	proxy   *url.URL
 	noProxy []string
-	// tls and resolve, which says where a server of host:port is, are nil but in tests.
+	// Only tests set tls and resolve, which maps a host:port to another.
 	tls     *tls.Config
 	resolve func(string) string
 }
 
-// do answers a request, following redirections. The answer's body holds the connection, which ends with ctx too.
+// do sends a request and follows redirects. Closing the body or cancelling ctx closes the connection.
 func (t *transport) do(ctx context.Context, req *http.Request) (*http.Response, error) {
 	for range maxRedirects + 1 {
 		resp, err := t.once(ctx, req)
@@ -83,7 +82,7 @@ func (t *transport) once(ctx context.Context, req *http.Request) (*http.Response
 	return resp, nil
 }
 
-// body is an answer's body that ends its connection.
+// body is a response body that closes its connection.
 type body struct {
 	io.ReadCloser
 	conn net.Conn
@@ -96,7 +95,7 @@ func (b *body) Close() error {
 	return nil
 }
 
-// exchange writes a request and reads the head of its answer.
+// exchange writes a request and reads the response header.
 func exchange(c net.Conn, write func(io.Writer) error, req *http.Request) (*http.Response, error) {
 	if err := c.SetDeadline(time.Now().Add(silence)); err != nil {
 		return nil, err
@@ -111,11 +110,11 @@ func exchange(c net.Conn, write func(io.Writer) error, req *http.Request) (*http
 	return resp, c.SetDeadline(time.Time{})
 }
 
-// open connects to a server, or for http to the proxy in its place.
+// open connects to the server, or only to the proxy for a proxied http URL.
 func (t *transport) open(ctx context.Context, u *url.URL, proxied bool) (net.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout, fmt.Errorf("not connected within %s", openTimeout))
 	defer cancel()
-	to := t.at(u)
+	to := t.dialAddress(u)
 	if proxied {
 		to = address(t.proxy)
 	}
@@ -156,7 +155,7 @@ func (t *transport) secure(ctx context.Context, c net.Conn, u *url.URL) (net.Con
 func (t *transport) tunnel(ctx context.Context, c net.Conn, u *url.URL) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
-	req := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: t.at(u)}, Host: t.at(u), Header: http.Header{}}
+	req := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: t.dialAddress(u)}, Host: t.dialAddress(u), Header: http.Header{}}
 	if a := authorization(t.proxy); a != "" {
 		req.Header.Set("Proxy-Authorization", a)
 	}
@@ -178,8 +177,8 @@ func authorization(proxy *url.URL) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password))
 }
 
-// at is where a server is.
-func (t *transport) at(u *url.URL) string {
+// dialAddress returns the address to dial for a URL.
+func (t *transport) dialAddress(u *url.URL) string {
 	if t.resolve != nil {
 		return t.resolve(address(u))
 	}

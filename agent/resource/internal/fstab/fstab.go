@@ -1,5 +1,4 @@
-// Package fstab reads tables of file systems: fstab(5), and what the kernel shows in the same form in /proc/swaps and
-// mountinfo, which escape blanks in the same way.
+// Package fstab parses fstab(5), and the escapes that it shares with /proc/swaps and mountinfo.
 package fstab
 
 import (
@@ -7,13 +6,13 @@ import (
 	"strings"
 )
 
-// Entry is a line of fstab(5) that counts.
+// Entry is a line of fstab(5).
 type Entry struct {
 	// Source is a device, LABEL= or UUID=; Target is where it is mounted, or none or swap.
 	Source, Target, Type string
 }
 
-// Parse returns the entries of a table, as ParseLine has them.
+// Parse returns the entries of a table.
 func Parse(table string) []Entry {
 	var list []Entry
 	for line := range strings.Lines(table) {
@@ -33,7 +32,7 @@ func ParseLine(line string) (Entry, bool) {
 	return Entry{Unescape(f[0]), Unescape(f[1]), f[2]}, true
 }
 
-// Unescape returns a field whose blanks and backslashes are written as a backslash and three octal digits.
+// Unescape decodes octal escapes, such as \040 for a space.
 func Unescape(field string) string {
 	var b strings.Builder
 	for i := 0; i < len(field); i++ {

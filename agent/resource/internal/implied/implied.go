@@ -38,7 +38,7 @@ func Packages(s *desired.State) []string {
 	}
 	names = append(names, locales(p.GetLocale(), distribution)...)
 	if s.Machine.GetSharedKernel() {
-		// Resources of what follows are refused: their programs would be of no use.
+		// Containers cannot manage modules or file systems.
 		return sorted(names)
 	}
 	if len(p.GetModules()) > 0 {
@@ -61,7 +61,7 @@ func Packages(s *desired.State) []string {
 	return sorted(names)
 }
 
-// locales returns what brings a locale. Those that are built into the C library need nothing.
+// locales returns the packages that provide a locale. Built-in locales need none.
 func locales(name, distribution string) []string {
 	language, _, _ := strings.Cut(name, "_")
 	switch {

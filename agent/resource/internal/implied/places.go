@@ -6,7 +6,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Places returns the paths where a pool has something, with the directories on the way: what left the manifest is not taken away there.
+// Places returns the paths that a pool manages and their parent directories. Cleanup of unlisted resources must skip them.
 func Places(pool *agentv1.PoolComponent) map[string]bool {
 	places := make(map[string]bool)
 	add := func(name string) {

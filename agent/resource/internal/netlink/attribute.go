@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Attributes are those of a message or of a nested attribute, by type without flags. Of several of one type the last counts.
+// Attributes maps attribute types, without flags, to values. The last attribute of a type wins.
 type Attributes map[uint16][]byte
 
 // Attribute encodes one attribute (struct nlattr), padded to four bytes.
@@ -30,7 +30,7 @@ func Uint32(kind uint16, value uint32) []byte {
 // String encodes an attribute whose value is text that ends with a zero byte.
 func String(kind uint16, value string) []byte { return Attribute(kind, CString(value)) }
 
-// CString returns text as C has it.
+// CString returns s with a terminating zero byte.
 func CString(s string) []byte { return append([]byte(s), 0) }
 
 // Parse decodes attributes.

@@ -14,10 +14,9 @@ import (
 // maxDatagram is more than the kernel puts into one datagram of a listing (netlink_dump() in net/netlink/af_netlink.c).
 const maxDatagram = 32 << 10
 
-// maxTries bounds how often a listing that a change interrupted is taken again.
+// maxTries bounds the attempts at a dump that concurrent changes interrupt.
 const maxTries = 5
 
-// errInterrupted says that what was listed changed meanwhile.
 var errInterrupted = errors.New("changed while it was listed")
 
 // Conn is a netlink socket.
@@ -27,14 +26,14 @@ type Conn struct {
 	buffer   []byte
 }
 
-// Dial opens a socket of a protocol, as unix.NETLINK_ROUTE. The caller closes it.
+// Dial opens a socket for a protocol such as unix.NETLINK_ROUTE. The caller closes it.
 func Dial(protocol int) (*Conn, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
-		return nil, fmt.Errorf("cannot ask the kernel: %w", err)
+		return nil, fmt.Errorf("cannot open a netlink socket: %w", err)
 	}
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 5}); err != nil {
-		return nil, errors.Join(fmt.Errorf("cannot ask the kernel: %w", err), unix.Close(fd))
+		return nil, errors.Join(fmt.Errorf("cannot open a netlink socket: %w", err), unix.Close(fd))
 	}
 	return &Conn{fd: fd}, nil
 }
@@ -48,8 +47,7 @@ type Message struct {
 	Body []byte
 }
 
-// List asks for a listing and returns its messages. One that a change interrupted is taken again. A kernel that answers
-// ENOENT has nothing to list.
+// List requests a dump and retries if a change interrupts it. ENOENT counts as an empty dump.
 func (c *Conn) List(kind uint16, body []byte) ([]Message, error) {
 	for try := 1; ; try++ {
 		list, err := c.exchange(kind, unix.NLM_F_DUMP, body)
@@ -116,7 +114,7 @@ func (c *Conn) exchange(kind, flags uint16, body []byte) ([]Message, error) {
 	}
 }
 
-// message is one with its header (struct nlmsghdr).
+// message is a raw message, including its header (struct nlmsghdr).
 type message struct{ bytes []byte }
 
 func (m message) kind() uint16     { return binary.NativeEndian.Uint16(m.bytes[4:]) }

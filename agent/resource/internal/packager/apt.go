@@ -1,5 +1,4 @@
-// Package packager runs apt-get and dpkg for resources, keeps apt's answer about its sources, and says what failures of package
-// managers mean.
+// Package packager runs package managers, classifies their failures and records the result of apt's last update.
 package packager
 
 import (
@@ -15,10 +14,10 @@ import (
 )
 
 const (
-	// ListsDir is where apt keeps what it read of archives.
+	// ListsDir holds apt's package lists.
 	ListsDir = "/var/lib/apt/lists"
-	// stampPath is written when apt has read every source, answerPath whenever it was asked to: it has what apt said against
-	// them, if anything. Package agent/prove reads it.
+	// stampPath is written after a successful update. answerPath is written after every update, and holds apt's complaint about the
+	// sources, if any. Package agent/prove reads it.
 	stampPath  = conffile.StateDir + "/apt-updated"
 	answerPath = conffile.StateDir + "/apt-answer"
 	maxAnswer  = 64 << 10
@@ -27,15 +26,15 @@ const (
 // aptEnv is the environment of apt and dpkg. DPKG_FRONTEND_LOCKED tells dpkg that we hold its frontend's lock (dpkg(1)).
 var aptEnv = []string{"DEBIAN_FRONTEND=noninteractive", "APT_LISTCHANGES_FRONTEND=none", "NEEDRESTART_MODE=l", "UCF_FORCE_CONFFOLD=1", "DPKG_FRONTEND_LOCKED=1"}
 
-// Options returns those of every apt-get call, and more.
+// Options prepends the options common to all apt-get calls.
 func Options(more ...string) []string {
 	return append([]string{"-q", "-y", "-o", "Acquire::Retries=3", "-o", "Acquire::http::Timeout=30", "-o", "Acquire::https::Timeout=30"}, more...)
 }
 
-// updateArgs have apt-get fail where any source fails.
+// updateArgs make apt-get update fail if any source fails.
 var updateArgs = []string{"-o", "APT::Update::Error-Mode=any", "update"}
 
-// Run runs apt-get or dpkg. One that did not end is Unavailable: it is tried again.
+// Run runs apt-get or dpkg. A command that does not finish yields errs.Unavailable.
 func Run(ctx context.Context, h *host.Host, verb string, c host.Command) error {
 	c.Env = aptEnv
 	r, err := h.Commands.Run(ctx, c)
@@ -50,7 +49,7 @@ func Run(ctx context.Context, h *host.Host, verb string, c host.Command) error {
 
 // Update runs apt-get update and stores the result. It waits for a concurrent update, up to the same timeout.
 func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
-	if err := listsFree(ctx, h, timeout); err != nil {
+	if err := waitForLists(ctx, h, timeout); err != nil {
 		return err
 	}
 	err := Run(ctx, h, "fetch the package lists", host.Command{Path: "apt-get", Args: Options(updateArgs...), Timeout: timeout})
@@ -61,7 +60,7 @@ func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
 	}
 	answer := []byte(err.Error())
 	if errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Exhausted) {
-		// That says nothing of the sources: what was known of them stands.
+		// The sources are not at fault, so keep the previous result.
 		last, err2 := Asked(h)
 		if err2 != nil {
 			return errors.Join(err, err2)
@@ -71,15 +70,15 @@ func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
 	return errors.Join(err, conffile.Apply(h, &conffile.File{Path: answerPath, Content: answer}))
 }
 
-// Answer is what apt said of its sources.
+// Answer is the result of apt's last update.
 type Answer struct {
-	// Refusal is what is wrong with them; empty if nothing is.
+	// Refusal is apt's complaint about the sources, or "".
 	Refusal string
-	// At is when apt was asked last, Read when it last read them all. Both are zero if never.
+	// At is the time of the last attempt and Read of the last success, or zero.
 	At, Read time.Time
 }
 
-// Asked returns apt's last answer.
+// Asked returns the result of apt's last update.
 func Asked(h *host.Host) (Answer, error) {
 	var a Answer
 	content, err := conffile.Read(h, answerPath, maxAnswer)
@@ -112,10 +111,10 @@ func TryTogether(ctx context.Context, h *host.Host, list, parts string) error {
 
 func try(ctx context.Context, h *host.Host, timeout time.Duration, args ...string) error {
 	args = append(Options("-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache="), args...)
-	return tried(h.Commands.Run(ctx, host.Command{Path: "apt-get", Args: args, Env: aptEnv, Timeout: timeout}))
+	return trialError(h.Commands.Run(ctx, host.Command{Path: "apt-get", Args: args, Env: aptEnv, Timeout: timeout}))
 }
 
-func tried(r host.Result, err error) error {
+func trialError(r host.Result, err error) error {
 	const verb = "read the archive"
 	if err != nil {
 		return errs.New(errs.Unavailable, "cannot %s: %w", verb, err)
@@ -128,6 +127,6 @@ func tried(r host.Result, err error) error {
 
 // TryDnf tests one repository in a directory, with a separate cache. By default dnf would silently skip an unreadable one.
 func TryDnf(ctx context.Context, h *host.Host, name, dir string, timeout time.Duration) error {
-	return tried(h.Commands.Run(ctx, host.Command{Path: "dnf", Timeout: timeout, Args: []string{"-y", "-q", "--setopt=timeout=30", "--setopt=retries=3", "--setopt=skip_if_unavailable=False",
+	return trialError(h.Commands.Run(ctx, host.Command{Path: "dnf", Timeout: timeout, Args: []string{"-y", "-q", "--setopt=timeout=30", "--setopt=retries=3", "--setopt=skip_if_unavailable=False",
 		"--setopt=reposdir=" + dir, "--setopt=cachedir=" + dir + "/cache", "--disablerepo=*", "--enablerepo=" + name, "makecache"}}))
 }

@@ -8,16 +8,16 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// misspelt is in what apt merely warns of: it reads the archive's other components then.
+// misspelt identifies apt's warning about an unknown component, which does not fail the update.
 const misspelt = "component misspelt"
 
-// unsigned is what librepo, of every dnf, says where there is no signature of a repository's metadata.
+// unsigned is librepo's message, in all dnf versions, for unsigned repository metadata.
 const unsigned = "GPG signature is not available"
 
 // Unsigned reports whether an error of [TryDnf] says that the repository has no signature of its metadata.
 func Unsigned(err error) bool { return err != nil && strings.Contains(err.Error(), unsigned) }
 
-// failures are what apt and dpkg say, in order of precedence, and what it means.
+// failures maps output of apt, dpkg and dnf to errors. The first match wins.
 var failures = []struct {
 	words string
 	kind  errs.Kind
@@ -31,10 +31,10 @@ var failures = []struct {
 	{"has no installation candidate", errs.NotFound, "a package is in no repository", "correct its name, or add the repository that has it"},
 	{"was not found", errs.NotFound, "a version is in no repository", "list the versions with: apt-cache policy PACKAGE"},
 	{"404  Not Found", errs.NotFound, "an archive no longer has a file that its lists name", "the agent retries with fresh lists"},
-	{"Conflicting values set for option", errs.Conflict, "two sources read one archive in different ways", "correct one of them: apt reads none until then; see with: apt-get indextargets"},
+	{"Conflicting values set for option", errs.Conflict, "two sources read one archive in different ways", "correct one of them, since apt rejects all sources until then; for details, run: apt-get indextargets"},
 	{"does not have a Release file", errs.NotFound, "an archive has no such suite", "correct the source's address and suites"},
 	{misspelt, errs.NotFound, "an archive has no such component", "correct the source's components"},
-	{"The list of sources could not be read", errs.Invalid, "apt can read no source", "correct the file that it names; see with: apt-get indextargets"},
+	{"The list of sources could not be read", errs.Invalid, "apt can read no source", "correct the file that it names; for details, run: apt-get indextargets"},
 	{"NO_PUBKEY", errs.Denied, "an archive is signed with a key that its repository does not name", "correct signedBy of the repository"},
 	{"is not considered secure", errs.Denied, "an archive's key is too old for this system", "give signedBy the archive's new key; if it has none, ask its owner for one"},
 	{"Missing key", errs.Denied, "an archive is signed with a key that its repository does not name", "correct signedBy of the repository"},
@@ -47,35 +47,35 @@ var failures = []struct {
 	{"No match for argument", errs.NotFound, "a package is in no repository", "correct its name or version, or add the repository that has it"},
 	{"Temporary failure resolving", errs.Unavailable, "an archive's name does not resolve", "see the machine's dns proofs"},
 	{"Could not resolve", errs.Unavailable, "an archive's name does not resolve", "see the machine's dns proofs"},
-	{"Could not connect", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
-	{"Unable to connect", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
-	{"Connection timed out", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
-	{"Connection failed", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
-	{"Hash Sum mismatch", errs.Unavailable, "an archive is in mid-update", "it is tried again"},
-	{"File has unexpected size", errs.Unavailable, "an archive is in mid-update", "it is tried again"},
+	{"Could not connect", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
+	{"Unable to connect", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
+	{"Connection timed out", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
+	{"Connection failed", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
+	{"Hash Sum mismatch", errs.Unavailable, "an archive is in mid-update", "the agent retries"},
+	{"File has unexpected size", errs.Unavailable, "an archive is in mid-update", "the agent retries"},
 	{"is not valid yet", errs.Unavailable, "the machine's clock is behind the archive's", "see the machine's clock proof"},
-	{"Failed to download metadata", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
-	{"Cannot download", errs.Unavailable, "an archive cannot be reached", "it is tried again"},
-	{"Failed to obtain the transaction lock", errs.Unavailable, "another program holds the package manager's lock", "it is tried again"},
-	{"remove is disabled", errs.Conflict, "other packages would have to be removed", "see with: apt-get install -s PACKAGE"},
-	{"conflicting requests", errs.Conflict, "the packages' dependencies contradict each other", "see with: dnf install --assumeno PACKAGE"},
-	{"held broken packages", errs.Conflict, "the packages' dependencies contradict each other", "see with: apt-get install -s PACKAGE"},
-	{"unmet dependencies", errs.Conflict, "the packages' dependencies contradict each other", "see with: apt-get install -s PACKAGE"},
+	{"Failed to download metadata", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
+	{"Cannot download", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
+	{"Failed to obtain the transaction lock", errs.Unavailable, "another program holds the package manager's lock", "the agent retries"},
+	{"remove is disabled", errs.Conflict, "other packages would have to be removed", "for details, run: apt-get install -s PACKAGE"},
+	{"conflicting requests", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: dnf install --assumeno PACKAGE"},
+	{"held broken packages", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: apt-get install -s PACKAGE"},
+	{"unmet dependencies", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: apt-get install -s PACKAGE"},
 }
 
-// Classify makes an error with a kind of what a failed apt-get, dpkg or dnf said.
+// Classify converts the output of a failed apt-get, dpkg or dnf to an error with a kind.
 func Classify(verb string, r host.Result) error {
 	said := string(r.Stderr) + string(r.Stdout)
 	for _, f := range failures {
 		if strings.Contains(said, f.words) {
-			return errs.New(f.kind, "cannot %s: %s: %s", verb, f.means, telling(r)).WithHint("%s", f.hint)
+			return errs.New(f.kind, "cannot %s: %s: %s", verb, f.means, failureDetail(r)).WithHint("%s", f.hint)
 		}
 	}
 	return errs.New(errs.Internal, "cannot %s: exit %d: %s", verb, r.Exit, command.Tail(r))
 }
 
-// telling is the line that says most: the first dependency that apt cannot meet, for its last line only says that there are some.
-func telling(r host.Result) string {
+// failureDetail returns the first unmet dependency, which apt's final message omits, or else the end of the output.
+func failureDetail(r host.Result) string {
 	if _, unmet, ok := strings.Cut(string(r.Stdout), "packages have unmet dependencies:\n"); ok {
 		line, _, _ := strings.Cut(unmet, "\n")
 		return strings.Join(strings.Fields(line), " ")

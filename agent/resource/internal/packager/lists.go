@@ -15,11 +15,11 @@ import (
 // Stale reports whether the package lists are missing or older than the sources. A list's mtime comes from the archive, so its ctime
 // and our stamp give the time of the fetch.
 func Stale(h *host.Host) (bool, error) {
-	fetched, err := newest(h, ListsDir, "*Release", ChangeTime)
+	fetched, err := newest(h, ListsDir, "*Release", changeTime)
 	if err != nil || fetched.IsZero() {
 		return true, err
 	}
-	stamp, err := newest(h, conffile.StateDir, path.Base(stampPath), ChangeTime)
+	stamp, err := newest(h, conffile.StateDir, path.Base(stampPath), changeTime)
 	if err != nil {
 		return true, err
 	}
@@ -37,19 +37,19 @@ func Stale(h *host.Host) (bool, error) {
 	return false, nil
 }
 
-// ChangeTime is when a file, or what is known of it, last changed: nobody can set it.
-func ChangeTime(info fs.FileInfo) time.Time {
+// changeTime returns a file's ctime, which unlike its mtime cannot be set.
+func changeTime(info fs.FileInfo) time.Time {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return time.Unix(st.Ctim.Unix())
 	}
 	return info.ModTime()
 }
 
-// Newest returns when any file that matches a pattern, in its last element, last changed; zero if there is none.
+// Newest returns the latest ctime of the matching files, or zero. Only the last element of a pattern may have wildcards.
 func Newest(h *host.Host, patterns ...string) (time.Time, error) {
 	var last time.Time
 	for _, p := range patterns {
-		changed, err := newest(h, path.Dir(p), path.Base(p), ChangeTime)
+		changed, err := newest(h, path.Dir(p), path.Base(p), changeTime)
 		if err != nil {
 			return last, err
 		}

@@ -25,7 +25,7 @@ const (
 	maxComm      = 64
 )
 
-// Lock takes a lock of the package manager, and waits for it. It is a lock of fcntl(2): it ends with the agent, however that ends.
+// Lock waits for a package manager's fcntl(2) lock and takes it. The kernel releases it if the agent dies.
 func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) (unlock func() error, err error) {
 	dir, base, err := conffile.Parent(h, name, false)
 	if err != nil {
@@ -74,8 +74,8 @@ func holder(h *host.Host, file *os.File, lock string) string {
 	return fmt.Sprintf("%s (process %d) holds %s", strings.TrimSpace(string(name)), asked.Pid, lock)
 }
 
-// listsFree waits until nobody reads the archives' lists: apt-get itself would fail at once.
-func listsFree(ctx context.Context, h *host.Host, within time.Duration) error {
+// waitForLists waits for a concurrent update to finish, because apt-get would fail instead of waiting.
+func waitForLists(ctx context.Context, h *host.Host, within time.Duration) error {
 	unlock, err := Lock(ctx, h, listsLock, within)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // apt-get makes the directory

@@ -10,22 +10,22 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/netlink"
 )
 
-// metric6 is what the kernel makes of metric 0 of an IPv6 route (IP6_RT_PRIO_USER).
+// metric6 is the kernel's default metric for IPv6 routes (IP6_RT_PRIO_USER).
 const metric6 = 1024
 
 // Route is a route of the main table.
 type Route struct {
 	// To is 0.0.0.0/0 or ::/0 for the default route.
 	To netip.Prefix
-	// Via is the router; the zero value for what is on the link itself.
+	// Via is the gateway, or the zero value for an on-link route.
 	Via    netip.Addr
 	Link   int
 	Metric uint32
-	// Kernel says that the kernel made it, for an address. It is not looked at where a route is added or deleted.
+	// Kernel marks a route that the kernel created for an address. Leave it unset when adding a route.
 	Kernel bool
 }
 
-// Routes returns the unicast routes of the main table that lead over one link.
+// Routes returns the main table's unicast routes that have a single interface.
 func (c *Conn) Routes() ([]Route, error) {
 	list, err := c.nl.List(unix.RTM_GETROUTE, make([]byte, unix.SizeofRtMsg))
 	if err != nil {
@@ -59,7 +59,7 @@ func (c *Conn) Routes() ([]Route, error) {
 	return routes, nil
 }
 
-// Same reports whether two routes are one: the kernel gives IPv6 routes without a metric one.
+// Same reports whether two routes are equal, allowing for the default IPv6 metric.
 func (r Route) Same(o Route) bool {
 	return r.To == o.To && r.Via == o.Via && r.Link == o.Link && r.metric() == o.metric()
 }
@@ -71,7 +71,7 @@ func (r Route) metric() uint32 {
 	return r.Metric
 }
 
-// AddRoute adds a route. One to the same range with the same metric over another way is refused by the kernel with EEXIST.
+// AddRoute adds a route. It fails with EEXIST if another has the same destination and metric.
 func (c *Conn) AddRoute(r Route) error {
 	if err := c.nl.Do(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL, r.body()); err != nil {
 		return fmt.Errorf("cannot add route to %s: %w", r.To, err)
@@ -82,7 +82,7 @@ func (c *Conn) AddRoute(r Route) error {
 // DeleteRoute removes a route.
 func (c *Conn) DeleteRoute(r Route) error {
 	b := r.body()
-	// Whoever made it: the fields that the kernel compares only where they are given.
+	// Match any protocol and scope.
 	b[5], b[6] = unix.RTPROT_UNSPEC, unix.RT_SCOPE_NOWHERE
 	return ignore(c.nl.Do(unix.RTM_DELROUTE, 0, b), "cannot delete route to %s: %w", r.To, unix.ESRCH, unix.ENODEV)
 }

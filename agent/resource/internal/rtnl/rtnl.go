@@ -34,7 +34,7 @@ type Link struct {
 	Name  string
 	MTU   int
 	Up    bool
-	// Kind is what made it, as wireguard or tun; empty for hardware.
+	// Kind is the link type, such as wireguard or tun; empty for hardware.
 	Kind string
 }
 
@@ -78,7 +78,7 @@ func (c *Conn) Link(name string) (Link, bool, error) {
 	return Link{}, false, err
 }
 
-// AddLink makes an interface of a kind. An error wraps unix.EOPNOTSUPP where the kernel does not know the kind.
+// AddLink creates an interface. The error wraps unix.EOPNOTSUPP if the kernel does not support the kind.
 func (c *Conn) AddLink(name, kind string) error {
 	body := make([]byte, unix.SizeofIfInfomsg)
 	body = append(body, netlink.String(unix.IFLA_IFNAME, name)...)
@@ -95,15 +95,15 @@ func (c *Conn) DeleteLink(index int) error {
 	return ignore(err, "cannot delete link %d: %w", index, unix.ENODEV)
 }
 
-// SetUp switches an interface on.
+// SetUp brings an interface up.
 func (c *Conn) SetUp(index int) error {
 	if err := c.nl.Do(unix.RTM_NEWLINK, 0, linkBody(index, unix.IFF_UP, unix.IFF_UP)); err != nil {
-		return fmt.Errorf("cannot switch on link %d: %w", index, err)
+		return fmt.Errorf("cannot bring up link %d: %w", index, err)
 	}
 	return nil
 }
 
-// SetMTU sets the largest packet of an interface, in octets.
+// SetMTU sets an interface's MTU, in bytes.
 func (c *Conn) SetMTU(index, mtu int) error {
 	if err := c.nl.Do(unix.RTM_NEWLINK, 0, append(linkBody(index, 0, 0), netlink.Uint32(unix.IFLA_MTU, uint32(mtu))...)); err != nil {
 		return fmt.Errorf("cannot set MTU %d of link %d: %w", mtu, index, err)
@@ -141,7 +141,7 @@ func (c *Conn) Addresses() ([]Address, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot list addresses: %w", err)
 		}
-		// IFA_ADDRESS is the other end's on links between two machines; IFA_LOCAL is missing for IPv6.
+		// On point-to-point links IFA_ADDRESS is the peer's. IPv6 has no IFA_LOCAL.
 		raw, ok := a[unix.IFA_LOCAL]
 		if !ok {
 			raw = a[unix.IFA_ADDRESS]
@@ -153,7 +153,7 @@ func (c *Conn) Addresses() ([]Address, error) {
 	return addresses, nil
 }
 
-// AddAddress gives an address to an interface.
+// AddAddress adds an address to an interface.
 func (c *Conn) AddAddress(a Address) error {
 	err := c.nl.Do(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_REPLACE, a.body())
 	if err != nil {
@@ -162,7 +162,7 @@ func (c *Conn) AddAddress(a Address) error {
 	return nil
 }
 
-// DeleteAddress takes an address from an interface.
+// DeleteAddress removes an address from an interface.
 func (c *Conn) DeleteAddress(a Address) error {
 	return ignore(c.nl.Do(unix.RTM_DELADDR, 0, a.body()), "cannot delete address %s: %w", a.Prefix, unix.EADDRNOTAVAIL, unix.ENODEV)
 }
@@ -187,7 +187,7 @@ func family(a netip.Addr) byte {
 	return unix.AF_INET6
 }
 
-// ignore wraps an error, and takes some for success.
+// ignore wraps err, or returns nil if it is one of the success errors.
 func ignore(err error, format string, what any, success ...error) error {
 	if err == nil {
 		return nil

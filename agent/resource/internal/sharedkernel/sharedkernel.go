@@ -1,5 +1,4 @@
-// Package sharedkernel stands for what a container cannot have of its own: what is global to a host. A resource of such a
-// thing is an error that says so, instead of a change to the host and all its other containers.
+// Package sharedkernel rejects kernel-wide settings in containers, where they would affect the host and its other containers.
 package sharedkernel
 
 import (
@@ -13,7 +12,7 @@ import (
 // Of reports whether the machine shares its kernel with others.
 func Of(s *desired.State) bool { return s.Machine.GetSharedKernel() }
 
-// Refused returns a resource that is an error of kind errs.Unsupported. Field is what the manifest calls it, as sysctl.vm.swappiness.
+// Refused returns a resource that always fails with errs.Unsupported. Field is the manifest's, such as sysctl.vm.swappiness.
 func Refused(name, field string) converge.Resource { return refused{name, field} }
 
 type refused struct{ name, field string }
@@ -29,8 +28,8 @@ func (r refused) Check(context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource.
 func (r refused) Apply(context.Context) error { return Error(r.field) }
 
-// Error is what is said of a field that a machine with a shared kernel cannot have.
+// Error returns the error for a field that containers do not support.
 func Error(field string) error {
-	return errs.New(errs.Unsupported, "cannot keep %s: the machine is a container and shares the kernel of its host", field).
+	return errs.New(errs.Unsupported, "cannot manage %s: the machine is a container and shares the kernel of its host", field).
 		WithHint("use provider qemu, or remove %s from the manifest", field)
 }

@@ -21,21 +21,20 @@ type Pool struct {
 // Of returns the services of a desired state.
 func Of(s *desired.State, h *host.Host) *Pool { return &Pool{h, s.Pool.GetServices()} }
 
-// Serves reports whether a restart of the unit takes something out of service: timers and paths only start others.
+// Serves reports whether restarting the unit interrupts service. Timers and paths only start other units.
 func Serves(unit string) bool { return !slices.Contains([]string{".timer", ".path"}, path.Ext(unit)) }
 
-// Running names what of the pool runs now; it is empty where nothing does. What a pool serves that lists no services is not known,
-// so that it counts as running.
+// Running describes the pool's running services, or returns "". A pool that lists no services is assumed to be running some.
 func (p *Pool) Running(ctx context.Context) (string, error) {
 	if len(p.services) == 0 {
 		return "what the machine serves", nil
 	}
 	units, err := p.running(ctx, func(*agentv1.Service, host.Unit) (bool, error) { return true, nil })
-	return names(units), err
+	return summarizeUnits(units), err
 }
 
-// names are those of some units, and how many there are more.
-func names(units []string) string {
+// summarizeUnits lists the first few units and counts the rest.
+func summarizeUnits(units []string) string {
 	const most = 3
 	if len(units) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(units[:most], ", "), len(units)-most)
@@ -43,7 +42,7 @@ func names(units []string) string {
 	return strings.Join(units, ", ")
 }
 
-// Under says what a change does to the machine under the services that run, and why; it is empty where none does.
+// Under describes a change that affects all running services. It returns "" if none is running.
 func (p *Pool) Under(ctx context.Context, what, why string) (string, error) {
 	running, err := p.Running(ctx)
 	if err != nil || running == "" {
@@ -52,11 +51,11 @@ func (p *Pool) Under(ctx context.Context, what, why string) (string, error) {
 	return what + " under " + running + ": " + why, nil
 }
 
-// Watches reports whether a service is restarted for a file.
+// Watches reports whether a file is in the restartOn of a service that should run.
 func (p *Pool) Watches(file string) bool { return len(p.watching(file)) > 0 }
 
-// Restarted names the units that run, and that are restarted when a file gets the content of a hash. Those of which a change has
-// begun are left out: it is to end.
+// Restarted returns the running units that would restart if the file's hash became sum. It omits units whose change has already begun,
+// since that must be completed.
 func (p *Pool) Restarted(ctx context.Context, file, sum string) ([]string, error) {
 	changed, err := p.changed(file, sum)
 	if err != nil || len(changed) == 0 {
@@ -65,7 +64,7 @@ func (p *Pool) Restarted(ctx context.Context, file, sum string) ([]string, error
 	return p.running(ctx, func(want *agentv1.Service, _ host.Unit) (bool, error) { return slices.Contains(changed, want), nil })
 }
 
-// With names the files that units are restarted for which a file changes with the content of a hash, be they up or down.
+// With returns all restartOn files of the units, running or not, that would be affected if the file's hash became sum.
 func (p *Pool) With(file, sum string) ([]string, error) {
 	changed, err := p.changed(file, sum)
 	var files []string
@@ -75,8 +74,7 @@ func (p *Pool) With(file, sum string) ([]string, error) {
 	return files, err
 }
 
-// changed returns the services that were started with another content of a file than that of a hash, where it is not on the disk
-// yet, and of which no change has begun.
+// changed returns the services that writing content with hash sum would make outdated, except those whose change has begun.
 func (p *Pool) changed(file, sum string) ([]*agentv1.Service, error) {
 	now, err := Hash(p.host, []string{file})
 	if err != nil || now[file] == sum {
@@ -103,7 +101,7 @@ func (p *Pool) changed(file, sum string) ([]*agentv1.Service, error) {
 	return list, nil
 }
 
-// StartedWith names the units that run, and that were started with a file that they are no longer restarted for.
+// StartedWith returns the running units that were started with the file in their restartOn.
 func (p *Pool) StartedWith(ctx context.Context, file string) ([]string, error) {
 	known, err := New(p.host).Units()
 	if err != nil {
@@ -114,8 +112,8 @@ func (p *Pool) StartedWith(ctx context.Context, file string) ([]string, error) {
 	})
 }
 
-// Begin is called before a file gets the content of a hash, also where that interrupts nothing: a unit that is down may come up
-// between two files of one change.
+// Begin records that a file is about to get content with hash sum. Call it even if nothing is interrupted, because a stopped unit may
+// start between two files of one change.
 func (p *Pool) Begin(file, sum string) error {
 	now, err := Hash(p.host, []string{file})
 	if err != nil || now[file] == sum {
@@ -137,7 +135,7 @@ func (p *Pool) Using(ctx context.Context, name string) ([]string, error) {
 	})
 }
 
-// watching names the units that are restarted for a file.
+// watching returns the units that restart when the file changes.
 func (p *Pool) watching(file string) []string {
 	var units []string
 	for _, want := range p.services {
@@ -152,7 +150,7 @@ func restartedFor(want *agentv1.Service, file string) bool {
 	return want.Running && slices.Contains(want.RestartOn, file)
 }
 
-// running names the services that run and are wanted.
+// running returns the running services that pass a filter.
 func (p *Pool) running(ctx context.Context, wanted func(*agentv1.Service, host.Unit) (bool, error)) ([]string, error) {
 	var units []string
 	for _, want := range p.services {
@@ -177,10 +175,10 @@ func (p *Pool) running(ctx context.Context, wanted func(*agentv1.Service, host.U
 	return units, nil
 }
 
-// Restart says that units are restarted, and why; it is empty where there are none.
+// Restart describes a restart of units, or returns "" if there are none.
 func Restart(units []string, why string) string {
 	if len(units) == 0 {
 		return ""
 	}
-	return "restart " + names(units) + ": " + why
+	return "restart " + summarizeUnits(units) + ": " + why
 }

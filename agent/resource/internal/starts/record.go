@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// startsPath holds, by unit and file, the SHA-256 of the files that a unit was last started with; begunPath the same of files
-	// that were written since for a unit that is to be restarted.
+	// startsPath stores the SHA-256 of the files that each unit was last started with. begunPath stores that of the files written since,
+	// while the restart is pending.
 	startsPath = conffile.StateDir + "/restarts.json"
 	begunPath  = conffile.StateDir + "/begun.json"
 	maxStarts  = 4 << 20
-	// maxFile bounds the part of a file that is hashed: admission bounds files of a pool far below it.
+	// maxFile bounds how much of a file is hashed. Files in a manifest are far smaller.
 	maxFile = 16 << 20
 	// Absent stands for the hash of a file that is not there.
 	Absent = "absent"
@@ -39,10 +39,9 @@ type Record struct {
 	units contents
 }
 
-// New returns the record of a machine, which is read when it is first asked for.
+// New returns a machine's record, which is loaded on first use.
 func New(h *host.Host) *Record { return &Record{host: h} }
 
-// load reads what was recorded.
 func (r *Record) load() (err error) {
 	if r.units == nil {
 		r.units, err = read(r.host, startsPath)
@@ -50,7 +49,7 @@ func (r *Record) load() (err error) {
 	return err
 }
 
-// read reads hashes. A file that cannot be understood counts as empty: the units restart once.
+// read loads stored hashes. A corrupt file counts as empty, so the units restart once.
 func read(h *host.Host, path string) (contents, error) {
 	content, err := conffile.Read(h, path, maxStarts)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -74,8 +73,8 @@ func write(h *host.Host, path string, units contents) error {
 	return conffile.Apply(h, &conffile.File{Path: path, Content: append(content, '\n'), Mode: 0o600})
 }
 
-// Changed returns the files whose hash is not that of what the unit was started with. A file of the unit's own that it was started
-// with, and that is not among them any more, changes the unit; any other that is no longer named does not.
+// Changed returns the files whose hash in now differs from the one that the unit was started with. A file that is no longer in now counts
+// only if it is listed in own.
 func (r *Record) Changed(unit string, now map[string]string, own ...string) ([]string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,7 +105,7 @@ func (r *Record) Known(unit string) (bool, error) {
 	return ok, err
 }
 
-// Units returns what all units that we started were last started with. The caller changes nothing in it.
+// Units returns the recorded hashes by unit and file. The caller must not modify them.
 func (r *Record) Units() (map[string]map[string]string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -128,7 +127,7 @@ func (r *Record) Forget(unit string) error {
 	return write(r.host, startsPath, r.units)
 }
 
-// Put remembers that the unit was started with these contents. A change of it that had begun has ended.
+// Put records the hashes that a unit was started with, which completes any pending change.
 func (r *Record) Put(unit string, files map[string]string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,7 +148,7 @@ func (r *Record) Put(unit string, files map[string]string) error {
 	return write(r.host, begunPath, begun)
 }
 
-// Begun reports whether a change of the files that a unit is restarted for was begun, and the unit was not restarted yet.
+// Begun reports whether some of the unit's files were rewritten and its restart is still pending.
 func (r *Record) Begun(unit string, files []string) (bool, error) {
 	begun, err := read(r.host, begunPath)
 	if err != nil || begun[unit] == nil {
@@ -172,7 +171,7 @@ func (r *Record) Begun(unit string, files []string) (bool, error) {
 	return false, nil
 }
 
-// recordPendingWrite notes that a file will be written for units that were started with another one.
+// recordPendingWrite records an upcoming write for the units that were started with different content.
 func (r *Record) recordPendingWrite(units []string, path, sum string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -218,7 +217,7 @@ func Hash(h *host.Host, files []string) (map[string]string, error) {
 	return now, nil
 }
 
-// Sum returns the hash of a content, as Hash has it.
+// Sum hashes content in the same way as Hash.
 func Sum(content []byte) string {
 	sum := sha256.Sum256(content[:min(len(content), maxFile+1)])
 	return hex.EncodeToString(sum[:])

@@ -18,12 +18,12 @@ const (
 	maxMaps = 8 << 20
 )
 
-// installed are where packages put programs and libraries. What programs delete themselves is elsewhere.
+// installed lists the prefixes of packaged programs and libraries, to exclude temporary files that programs delete themselves.
 var installed = []string{"/usr/", "/lib", "/bin/", "/sbin/", "/opt/"}
 
 // Replaced returns a file that a process runs and that was since replaced or removed, or "".
 func Replaced(h *host.Host, pid int) (string, error) {
-	return code(h, pid, func(path string, gone bool) bool {
+	return findMappedCode(h, pid, func(path string, gone bool) bool {
 		if !gone {
 			return false
 		}
@@ -38,18 +38,18 @@ func Replaced(h *host.Host, pid int) (string, error) {
 
 // uses reports whether a process runs code from a file, or from below a directory.
 func uses(h *host.Host, pid int, name string) (bool, error) {
-	found, err := code(h, pid, func(path string, _ bool) bool { return path == name || strings.HasPrefix(path, name+"/") })
+	found, err := findMappedCode(h, pid, func(path string, _ bool) bool { return path == name || strings.HasPrefix(path, name+"/") })
 	return found != "", err
 }
 
-// code returns the first wanted file with code, or an archive of it, that a process has mapped, or "".
-func code(h *host.Host, pid int, wanted func(path string, gone bool) bool) (string, error) {
+// findMappedCode returns the first executable file or JAR that a process has mapped and that passes a filter, or "".
+func findMappedCode(h *host.Host, pid int, wanted func(path string, gone bool) bool) (string, error) {
 	if pid <= 0 {
 		return "", nil
 	}
 	maps, err := conffile.Read(h, "/proc/"+strconv.Itoa(pid)+"/maps", maxMaps)
 	switch {
-	// The process may have ended since systemd named it; a container may not look into all.
+	// The process may have exited, and a container may not inspect every process.
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, os.ErrPermission), errors.Is(err, syscall.ESRCH):
 		return "", nil
 	case err != nil:

@@ -1,5 +1,4 @@
-// Package strays removes files of ours that no part of a desired state asks for any more. Ours are those of a place with a
-// name that only we give.
+// Package strays removes the agent's files that are no longer desired. It recognizes them by directory and name.
 package strays
 
 import (
@@ -13,10 +12,10 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
-// Place is a directory, and the pattern (path.Match) that names of our files in it have.
+// Place is a directory and the path.Match pattern of the agent's files in it.
 type Place struct{ Dir, Pattern string }
 
-// Files is a resource that removes files of some places which are not listed.
+// Files is a resource that removes unlisted files.
 type Files struct {
 	host   *host.Host
 	name   string
@@ -25,8 +24,7 @@ type Files struct {
 	places []Place
 }
 
-// New returns the resource of a name. What says for people what the files are; listed has the names that stay, and may
-// still be filled.
+// New returns the resource. What describes the files in a diff. Listed holds the names to keep, and may be filled later.
 func New(h *host.Host, name, what string, listed map[string]bool, places ...Place) *Files {
 	return &Files{h, name, what, listed, places}
 }
@@ -34,7 +32,7 @@ func New(h *host.Host, name, what string, listed map[string]bool, places ...Plac
 // Name implements converge.Resource.
 func (f *Files) Name() string { return f.name }
 
-// Triggers implements converge.Triggered: what appears in a place may give somebody a right.
+// Triggers implements converge.Triggered, because a stray file may grant access.
 func (f *Files) Triggers() []converge.Trigger {
 	var list []converge.Trigger
 	for _, p := range f.places {

@@ -11,14 +11,14 @@ import (
 	"unicode/utf8"
 )
 
-// Max is the most bytes that a diff has: what converge.Diff may hold.
+// Max is the size limit of a converge.Diff, in bytes.
 const Max = 4 << 10
 
 // maxCells bounds the table of the line comparison. Larger changes are shown as one block.
 const maxCells = 1 << 16
 
-// Contents returns the lines that differ, old ones with "-" and new ones with "+" before them. Equal contents give "".
-// Secret contents and those that are not text are only measured.
+// Contents returns the differing lines, prefixed with "-" or "+", or "" if there are none. For secret or binary content it shows only the
+// sizes.
 func Contents(path string, before, after []byte, secret bool) string {
 	switch {
 	case bytes.Equal(before, after):

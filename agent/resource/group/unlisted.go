@@ -12,14 +12,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// left removes groups that we made, that nothing lists any more and that no account has.
-type left struct {
+// unlisted removes groups that the agent created and that are neither listed nor in use.
+type unlisted struct {
 	group
 	listed map[string]bool
 }
 
-func newLeft(g group, pool *agentv1.PoolComponent) *left {
-	l := &left{group: g, listed: make(map[string]bool)}
+func newUnlisted(g group, pool *agentv1.PoolComponent) *unlisted {
+	l := &unlisted{group: g, listed: make(map[string]bool)}
 	for _, g := range pool.GetGroups() {
 		l.listed[g.Name] = true
 	}
@@ -39,18 +39,20 @@ func newLeft(g group, pool *agentv1.PoolComponent) *left {
 }
 
 // Name implements converge.Resource.
-func (l *left) Name() string { return "account/groups" }
+func (l *unlisted) Name() string { return "account/groups" }
 
-// After implements converge.Ordered: accounts that have them as their first one go before.
-func (l *left) After() []string { return []string{"account", "user", "file", "download", "service"} }
+// After implements converge.Ordered: a group is removed after everything that may use it.
+func (l *unlisted) After() []string {
+	return []string{"account", "user", "file", "download", "service"}
+}
 
-// New implements converge.Newcomer: it waits for whatever before it waits.
-func (l *left) New(context.Context) (bool, error) { return true, nil }
+// New implements converge.Newcomer, so that removal waits whenever a predecessor waits for its turn.
+func (l *unlisted) New(context.Context) (bool, error) { return true, nil }
 
-// Triggers implements converge.Triggered: no event is waited for.
-func (l *left) Triggers() []converge.Trigger { return nil }
+// Triggers overrides the embedded group's method: the periodic check is enough.
+func (l *unlisted) Triggers() []converge.Trigger { return nil }
 
-func (l *left) find() ([]string, error) {
+func (l *unlisted) find() ([]string, error) {
 	made, err := accounts.MadeGroups(l.host)
 	if err != nil || len(made) == 0 {
 		return nil, err
@@ -69,7 +71,7 @@ func (l *left) find() ([]string, error) {
 }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	names, err := l.find()
 	if err != nil || len(names) == 0 {
 		return converge.Diff{}, err
@@ -78,7 +80,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *left) Apply(ctx context.Context) error {
+func (l *unlisted) Apply(ctx context.Context) error {
 	names, err := l.find()
 	for _, name := range names {
 		if err := l.remove(ctx, name); err != nil {

@@ -20,8 +20,8 @@ import (
 // unitHead begins our swap units.
 const unitHead = systemdunit.Header + "[Unit]\nDescription=Swap file of provisionr\n"
 
-// left removes our swap files that are no longer wanted and restores the fstab entries that we disabled.
-type left struct {
+// unlisted removes our swap files that are no longer wanted and restores the fstab entries that we disabled.
+type unlisted struct {
 	host *host.Host
 	// wanted are units that stay.
 	wanted map[string]bool
@@ -30,15 +30,15 @@ type left struct {
 }
 
 // Name implements converge.Resource.
-func (l *left) Name() string { return "swap/left" }
+func (l *unlisted) Name() string { return "swap/left" }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	text, err := l.text()
 	return converge.Diff{Text: text}, err
 }
 
-func (l *left) text() (string, error) {
+func (l *unlisted) text() (string, error) {
 	units, err := l.units()
 	if err != nil {
 		return "", err
@@ -49,17 +49,17 @@ func (l *left) text() (string, error) {
 	}
 	table, err := l.table()
 	if table != nil {
-		diffs = append(diffs, fstabPath+": lines of swap are commented out, wanted as they were")
+		diffs = append(diffs, fstabPath+": swap entries are commented out, wanted restored")
 	}
 	return textdiff.Join(diffs...), err
 }
 
-func (l *left) units() ([]string, error) {
+func (l *unlisted) units() ([]string, error) {
 	return systemdunit.Left(l.host, unitHead, l.wanted, "swap")
 }
 
-// table returns fstab as it was before lines were taken out; nil where none was.
-func (l *left) table() ([]byte, error) {
+// table returns fstab with its disabled swap lines restored, or nil if there are none.
+func (l *unlisted) table() ([]byte, error) {
 	if l.keepTable {
 		return nil, nil
 	}
@@ -81,7 +81,7 @@ func (l *left) table() ([]byte, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *left) Apply(ctx context.Context) error {
+func (l *unlisted) Apply(ctx context.Context) error {
 	units, err := l.units()
 	if err != nil {
 		return err
@@ -107,13 +107,13 @@ func (l *left) Apply(ctx context.Context) error {
 }
 
 // swapOn enables the swap areas in fstab.
-func (l *left) swapOn(ctx context.Context) error {
+func (l *unlisted) swapOn(ctx context.Context) error {
 	_, err := command.Run(ctx, l.host, host.Command{Path: "swapon", Args: []string{"--all", "--ifexists"}, Timeout: time.Minute})
 	return err
 }
 
-// listed reports whether fstab swaps to a file too, be it in a line that we commented out: then it was there before us, and stays.
-func (l *left) listed(path string) (bool, error) {
+// inFstab reports whether fstab has a swap entry for the file, even a disabled one. Such a file predates the agent and is kept.
+func (l *unlisted) inFstab(path string) (bool, error) {
 	table, err := conffile.Read(l.host, fstabPath, maxTable)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
@@ -126,8 +126,8 @@ func (l *left) listed(path string) (bool, error) {
 	return false, nil
 }
 
-// remove ends swapping to a file of ours, and removes the file once its unit is gone.
-func (l *left) remove(ctx context.Context, unit string) error {
+// remove deactivates one of the agent's swap files, and removes it and its unit.
+func (l *unlisted) remove(ctx context.Context, unit string) error {
 	b, err := conffile.Read(l.host, unitDir+unit, maxTable)
 	if err != nil {
 		return err
@@ -136,8 +136,8 @@ func (l *left) remove(ctx context.Context, unit string) error {
 	if err != nil {
 		return err
 	}
-	path := what(string(b))
-	if theirs, err := l.listed(path); path == "" || theirs || err != nil {
+	path := swapPathOf(string(b))
+	if theirs, err := l.inFstab(path); path == "" || theirs || err != nil {
 		if err == nil {
 			err = systemdunit.Remove(ctx, l.host, unit)
 		}
@@ -147,7 +147,7 @@ func (l *left) remove(ctx context.Context, unit string) error {
 		return err
 	}
 	if _, ok := used[path]; ok {
-		if err := off(ctx, l.host, path); err != nil {
+		if err := swapOff(ctx, l.host, path); err != nil {
 			return err
 		}
 	}
@@ -162,8 +162,8 @@ func (l *left) remove(ctx context.Context, unit string) error {
 	return systemdunit.Remove(ctx, l.host, unit)
 }
 
-// what returns the file that a unit swaps to.
-func what(unit string) string {
+// swapPathOf returns the file that a unit swaps to.
+func swapPathOf(unit string) string {
 	for line := range strings.Lines(unit) {
 		if v, ok := strings.CutPrefix(line, "What="); ok {
 			return strings.ReplaceAll(strings.TrimSuffix(v, "\n"), "%%", "%")

@@ -1,3 +1,4 @@
+// Package systemdunit finds and removes the unit files that the agent wrote.
 package systemdunit
 
 import (
@@ -15,18 +16,18 @@ import (
 )
 
 const (
-	// Dir is where units of the system's administrator are, and ours.
+	// Dir holds the units of the administrator and the agent.
 	Dir = "/etc/systemd/system/"
 	// Header starts every file that the agent writes there, to distinguish it from an administrator's.
 	Header = "# Managed by provisionr-agent.\n"
-	// maxUnit bounds what is read of a unit to see whose it is.
+	// maxUnit bounds how much of a unit file is read.
 	maxUnit = 1 << 20
 )
 
 // vendorDirs are where packages have their units (systemd.unit(5)).
 var vendorDirs = []string{"/usr/lib/systemd/system/", "/lib/systemd/system/"}
 
-// Begins reports whether there is a file, and no link, that begins with head.
+// Begins reports whether path is a regular file that starts with head.
 func Begins(h *host.Host, path, head string) (bool, error) {
 	st, err := conffile.Stat(h, path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Mode&syscall.S_IFMT != syscall.S_IFREG {
@@ -42,7 +43,7 @@ func Begins(h *host.Host, path, head string) (bool, error) {
 	return bytes.HasPrefix(b, []byte(head)), err
 }
 
-// Left returns the units with one of the endings, as mount, whose files begin with head and which are not wanted.
+// Left returns the unwanted units of the given types, such as "mount", whose files start with head.
 func Left(h *host.Host, head string, wanted map[string]bool, endings ...string) ([]string, error) {
 	names, err := conffile.Regular(h, Dir, "*.*")
 	if err != nil {
@@ -64,17 +65,17 @@ func Left(h *host.Host, head string, wanted map[string]bool, endings ...string) 
 	return left, nil
 }
 
-// Stops reports whether Remove would stop the unit: it runs, and nobody else has one of its name.
+// Stops reports whether Remove would stop a running unit.
 func Stops(ctx context.Context, h *host.Host, name string) (bool, error) {
-	if !alone(h, name) {
+	if !definedOnlyByAgent(h, name) {
 		return false, nil
 	}
 	u, err := h.Units.Unit(ctx, name)
 	return u.Active != "inactive" && u.Active != "failed", err
 }
 
-// alone reports whether a unit is ours alone, and can run: a template is nothing that does.
-func alone(h *host.Host, name string) bool {
+// definedOnlyByAgent reports whether only the agent defines the unit. It is false for a template, which cannot run.
+func definedOnlyByAgent(h *host.Host, name string) bool {
 	vendor := conffile.Kept(h, Dir+name)
 	for _, dir := range vendorDirs {
 		vendor = vendor || conffile.Exists(h, dir+name)
@@ -82,7 +83,7 @@ func alone(h *host.Host, name string) bool {
 	return !vendor && !host.IsTemplate(name)
 }
 
-// Disable stops a unit, and has it no longer started at boot.
+// Disable stops and disables a unit.
 func Disable(ctx context.Context, h *host.Host, name string) error {
 	u, err := h.Units.Unit(ctx, name)
 	if err != nil {
@@ -99,10 +100,10 @@ func Disable(ctx context.Context, h *host.Host, name string) error {
 	return nil
 }
 
-// Remove takes away a unit's file. The unit is stopped and no longer started at boot, unless a package, or the system's
-// administrator before us, has one of the name, which then counts again. A unit that cannot be stopped keeps its file.
+// Remove stops and disables a unit and removes its file, which stays if stopping fails. If a package or the administrator also defines
+// the unit, it keeps running and that definition applies again.
 func Remove(ctx context.Context, h *host.Host, name string) error {
-	if alone(h, name) {
+	if definedOnlyByAgent(h, name) {
 		if err := Disable(ctx, h, name); err != nil {
 			return err
 		}

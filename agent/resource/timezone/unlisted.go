@@ -12,14 +12,14 @@ import (
 // notePath stores the machine's original time zone.
 const notePath = conffile.StateDir + "/timezone.json"
 
-// left gives the machine its own time zone back.
-type left struct{ host *host.Host }
+// unlisted restores the original time zone.
+type unlisted struct{ host *host.Host }
 
 // Name implements converge.Resource.
-func (l *left) Name() string { return "timezone/" + linkPath }
+func (l *unlisted) Name() string { return "timezone/" + linkPath }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	was, err := conffile.Remembered(l.host, notePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
@@ -28,7 +28,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *left) Apply(context.Context) error {
+func (l *unlisted) Apply(context.Context) error {
 	was, err := conffile.Remembered(l.host, notePath)
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func (l *left) Apply(context.Context) error {
 	return conffile.Remove(l.host, notePath)
 }
 
-// Adopt notes that what the time zone was before is not known, where an agent that kept no notes has set it.
+// Adopt records that the original time zone is unknown, if an earlier agent changed it without saving it.
 func Adopt(s *desired.State, h *host.Host) error {
 	if s == nil || s.Pool.GetTimezone() == "" {
 		return nil

@@ -16,26 +16,25 @@ import (
 )
 
 const (
-	// ownPrefix begins the names of units that other parts of the agent bring. No service of a manifest has such a name.
+	// ownPrefix is reserved for the agent's internal units.
 	ownPrefix = "provisionr-"
 	// othersHead begins the agent's units that are not manifest services: mounts and swap files.
 	othersHead = header + "[Unit]\nDescription="
 	othersTail = " of provisionr\n"
 )
 
-// endings are those that a service of a manifest may have.
-var endings = []string{"service", "socket", "timer", "target", "path", "mount", "automount", "swap", "slice"}
+// unitTypes lists the unit types that a manifest may use.
+var unitTypes = []string{"service", "socket", "timer", "target", "path", "mount", "automount", "swap", "slice"}
 
-// left removes what we wrote of services that are no longer listed. A unit that was all ours is stopped first; one of a
-// package runs on, without the drop-in from its next start.
-type left struct {
+// unlisted removes the agent's files for unlisted services. It stops units that only the agent defines. A packaged unit keeps running, and
+// loses the drop-in at its next start.
+type unlisted struct {
 	host   *host.Host
 	starts *starts.Record
 	listed map[string]bool
 }
 
-// leftovers are what we wrote of services that are no longer listed, instances of our templates that we started, and masks of units that
-// nobody has.
+// leftovers lists what remains of unlisted services: started template instances, unit files, drop-ins and masks of missing units.
 type leftovers struct {
 	instances, units, dropIns, masks []string
 }
@@ -43,16 +42,16 @@ type leftovers struct {
 func (l *leftovers) names() []string { return slices.Concat(l.instances, l.units, l.dropIns, l.masks) }
 
 // Name implements converge.Resource.
-func (l *left) Name() string { return "service/left" }
+func (l *unlisted) Name() string { return "service/left" }
 
-func (l *left) find() (*leftovers, error) {
+func (l *unlisted) find() (*leftovers, error) {
 	var found leftovers
-	names, err := systemdunit.Left(l.host, header, l.listed, endings...)
+	names, err := systemdunit.Left(l.host, header, l.listed, unitTypes...)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
-		other, err := l.others(name)
+		other, err := l.isInternal(name)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +83,7 @@ func (l *left) find() (*leftovers, error) {
 }
 
 // masks returns the units with masks that are ours and no longer listed.
-func (l *left) masks() ([]string, error) {
+func (l *unlisted) masks() ([]string, error) {
 	names, err := conffile.Replaced(l.host, unitDir)
 	if err != nil {
 		return nil, err
@@ -98,8 +97,8 @@ func (l *left) masks() ([]string, error) {
 	}), nil
 }
 
-// others reports whether a unit belongs to another part of the agent.
-func (l *left) others(name string) (bool, error) {
+// isInternal reports whether a unit belongs to another part of the agent.
+func (l *unlisted) isInternal(name string) (bool, error) {
 	switch path.Ext(name) {
 	case ".mount":
 		return systemdunit.Begins(l.host, unitDir+name, othersHead+"File system"+othersTail)
@@ -110,7 +109,7 @@ func (l *left) others(name string) (bool, error) {
 }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	found, err := l.find()
 	if err != nil || len(found.names()) == 0 {
 		return converge.Diff{}, err
@@ -119,7 +118,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *left) Apply(ctx context.Context) error {
+func (l *unlisted) Apply(ctx context.Context) error {
 	found, err := l.find()
 	if err != nil {
 		return err
@@ -128,10 +127,10 @@ func (l *left) Apply(ctx context.Context) error {
 		err = errors.Join(err, conffile.Remove(l.host, path))
 	}
 	for _, unit := range found.instances {
-		err = errors.Join(err, l.remove(unit, systemdunit.Disable(ctx, l.host, unit)))
+		err = errors.Join(err, l.forget(unit, systemdunit.Disable(ctx, l.host, unit)))
 	}
 	for _, unit := range found.units {
-		err = errors.Join(err, l.remove(unit, systemdunit.Remove(ctx, l.host, unit)))
+		err = errors.Join(err, l.forget(unit, systemdunit.Remove(ctx, l.host, unit)))
 	}
 	for _, unit := range found.masks {
 		err = errors.Join(err, conffile.GiveBack(l.host, unitDir+unit))
@@ -142,8 +141,8 @@ func (l *left) Apply(ctx context.Context) error {
 	return err
 }
 
-// remove forgets a unit that was taken away: should it come back, it is new.
-func (l *left) remove(unit string, err error) error {
+// forget forgets a unit if its removal succeeded, so that it counts as new if it is listed again.
+func (l *unlisted) forget(unit string, err error) error {
 	if err != nil {
 		return err
 	}

@@ -8,18 +8,18 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 )
 
-// left takes the machine out of its VPN: what tunnel made is removed.
-type left struct {
+// unlisted removes the machine from its VPN.
+type unlisted struct {
 	tunnel tunnel
 	// keepKey says that the machine only waits for a new address.
 	keepKey bool
 }
 
 // Name implements converge.Resource.
-func (l *left) Name() string { return l.tunnel.Name() }
+func (l *unlisted) Name() string { return l.tunnel.Name() }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	if conffile.Exists(l.tunnel.host, installedPath) {
 		return converge.Diff{Text: "interface " + Link + ": exists, wanted absent"}, nil
 	}
@@ -30,7 +30,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource. The marker of pending removal and then the key are removed last.
-func (l *left) Apply(ctx context.Context) error {
+func (l *unlisted) Apply(ctx context.Context) error {
 	h := l.tunnel.host
 	if conffile.Exists(h, unitPath) {
 		if u, err := h.Units.Unit(ctx, unit); err != nil {
@@ -52,7 +52,7 @@ func (l *left) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := unforward(h); err != nil {
+	if err := restoreForwarding(h); err != nil {
 		return err
 	}
 	paths := []string{installedPath}

@@ -18,30 +18,29 @@ import (
 // unitHead begins our mount units.
 const unitHead = systemdunit.Header + "[Unit]\nDescription=File system of provisionr\n"
 
-// left unmounts file systems that are no longer listed. What is on their disks stays, and is mounted again when they are
-// listed again.
-type left struct {
+// unlisted unmounts file systems that are no longer listed. Their data stays on the disks.
+type unlisted struct {
 	host *host.Host
 	pool *starts.Pool
-	// wanted are the units of those that are listed.
+	// wanted holds the units of the listed file systems.
 	wanted map[string]bool
 }
 
-// Name implements converge.Resource. It is a kind of its own: what needs a file system does not wait for others to be unmounted.
-func (l *left) Name() string { return "mount/left" }
+// Name implements converge.Resource. The kind is separate, so that users of file systems do not wait for unmounts.
+func (l *unlisted) Name() string { return "mount/left" }
 
-// After implements converge.Ordered: services that leave with it let go of it first.
-func (l *left) After() []string { return []string{"service"} }
+// After implements converge.Ordered: unlisted services must stop using the file system first.
+func (l *unlisted) After() []string { return []string{"service"} }
 
-// find returns the units, those further down first.
-func (l *left) find() ([]string, error) {
+// find returns the unlisted mount units, nested ones first.
+func (l *unlisted) find() ([]string, error) {
 	units, err := systemdunit.Left(l.host, unitHead, l.wanted, "mount")
 	slices.SortFunc(units, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(a, b)) })
 	return units, err
 }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	units, err := l.find()
 	if err != nil || len(units) == 0 {
 		return converge.Diff{}, err
@@ -50,7 +49,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *left) Apply(ctx context.Context) error {
+func (l *unlisted) Apply(ctx context.Context) error {
 	units, err := l.find()
 	for _, unit := range units {
 		if e := systemdunit.Remove(ctx, l.host, unit); e != nil {

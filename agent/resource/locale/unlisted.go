@@ -13,14 +13,14 @@ import (
 // notePath stores the machine's original locale file.
 const notePath = conffile.StateDir + "/locale.json"
 
-// left gives the machine its own LANG back. The locale that was generated stays: others may use it by now.
-type left struct{ host *host.Host }
+// unlisted restores the original LANG. The generated locale stays, since it may be in use.
+type unlisted struct{ host *host.Host }
 
 // Name implements converge.Resource.
-func (l *left) Name() string { return "locale/LANG" }
+func (l *unlisted) Name() string { return "locale/LANG" }
 
 // Check implements converge.Resource.
-func (l *left) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	was, err := conffile.Remembered(l.host, notePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
@@ -29,7 +29,7 @@ func (l *left) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *left) Apply(context.Context) error {
+func (l *unlisted) Apply(context.Context) error {
 	was, err := conffile.Remembered(l.host, notePath)
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (l *left) Apply(context.Context) error {
 	return conffile.Remove(l.host, notePath)
 }
 
-// split parts the lines that set LANG from the others.
+// split separates the lines that set LANG from the others.
 func split(content []byte) (lang, others string) {
 	for line := range strings.Lines(string(content)) {
 		line = strings.TrimSuffix(line, "\n") + "\n"
@@ -61,7 +61,7 @@ func split(content []byte) (lang, others string) {
 	return lang, others
 }
 
-// Adopt notes that what the locale was before is not known, where an agent that kept no notes has set it.
+// Adopt records that the original locale is unknown, if an earlier agent changed it without saving it.
 func Adopt(s *desired.State, h *host.Host) error {
 	if s == nil || s.Pool.GetLocale() == "" {
 		return nil

@@ -9,31 +9,31 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// reading is a source of apt (sources.list(5)): what is read, and whose signature counts.
-type reading struct {
+// aptSource is an entry of sources.list(5).
+type aptSource struct {
 	// path is the file.
 	path                     string
 	uris, suites, components []string
-	// signedBy is the value of Signed-By as deb822 has it, line breaks included; empty where any key that apt trusts will do.
+	// signedBy is the raw deb822 value of Signed-By, including line breaks. Empty means any trusted key.
 	signedBy string
-	// partial is a source of source code only, or of some architectures or indices.
+	// partial means that the entry covers only source packages, or only some architectures or indexes.
 	partial bool
 }
 
 // has reports whether an archive's suite is read. apt compares URIs literally, ignoring a trailing slash.
-func (s *reading) has(uri, suite string) bool {
+func (s *aptSource) has(uri, suite string) bool {
 	return slices.Contains(s.suites, suite) && slices.ContainsFunc(s.uris, func(u string) bool {
 		return strings.TrimRight(u, "/") == strings.TrimRight(uri, "/")
 	})
 }
 
-// readings returns the sources that are not ours.
-func (r *sources) readings() ([]reading, error) {
+// foreignSources returns the sources that are not ours.
+func (r *sources) foreignSources() ([]aptSource, error) {
 	paths, err := (&mirrors{host: r.host, layout: r.layout}).files()
 	if err != nil {
 		return nil, err
 	}
-	var all []reading
+	var all []aptSource
 	for _, path := range paths {
 		if !strings.HasPrefix(path, "/etc/apt/sources.list") {
 			continue // a list of mirrors
@@ -53,8 +53,8 @@ func (r *sources) readings() ([]reading, error) {
 }
 
 // parseSources reads both formats of sources. Invalid entries are left for apt to report.
-func parseSources(path, text string) []reading {
-	var all []reading
+func parseSources(path, text string) []aptSource {
+	var all []aptSource
 	if strings.HasSuffix(path, ".sources") {
 		for _, fields := range parseStanzas(text) {
 			if slices.Contains([]string{"no", "false", "without", "off", "disable"}, strings.ToLower(strings.TrimSpace(fields["enabled"]))) {
@@ -62,7 +62,7 @@ func parseSources(path, text string) []reading {
 			}
 			_, archs := fields["architectures"]
 			_, targets := fields["targets"]
-			all = append(all, reading{
+			all = append(all, aptSource{
 				path, strings.Fields(fields["uris"]), strings.Fields(fields["suites"]), strings.Fields(fields["components"]),
 				strings.TrimRight(fields["signed-by"], " \t\n"), archs || targets || !slices.Contains(strings.Fields(fields["types"]), "deb"),
 			})
@@ -75,7 +75,7 @@ func parseSources(path, text string) []reading {
 		if kind != "deb" && kind != "deb-src" {
 			continue
 		}
-		s := reading{path: path, partial: kind != "deb"}
+		s := aptSource{path: path, partial: kind != "deb"}
 		if options, after, ok := strings.Cut(strings.TrimSpace(rest), "]"); ok && strings.HasPrefix(options, "[") {
 			rest = after
 			for option := range strings.FieldsSeq(options[1:]) {
@@ -95,8 +95,7 @@ func parseSources(path, text string) []reading {
 	return all
 }
 
-// parseStanzas returns the fields of each stanza (deb822(5)) by name in lower case. A value keeps what stands before it, and its
-// line breaks.
+// parseStanzas returns each deb822(5) stanza's fields by lower-case name. Values keep leading space and line breaks.
 func parseStanzas(text string) []map[string]string {
 	var all []map[string]string
 	var now map[string]string

@@ -17,11 +17,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// left returns a resource for each download that was made for the manifest and that it has no more.
-func left(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) []converge.Resource {
+// unlistedDownloads returns a resource for each installed download that is no longer listed.
+func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) []converge.Resource {
 	names, err := conffile.List(h, notesDir, "*.json")
 	if err != nil {
-		return nil // each download says so
+		return nil // each download's Check reports the error
 	}
 	listed, places := make(map[string]bool), implied.Places(pool)
 	for _, d := range pool.GetDownloads() {
@@ -35,38 +35,38 @@ func left(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) []co
 		var n note
 		content, err := conffile.Read(h, name, maxNote)
 		if err == nil && json.Unmarshal(content, &n) == nil && n.Known && !places[n.Path] {
-			list = append(list, &gone{host: h, note: n, pool: services})
+			list = append(list, &unlisted{host: h, note: n, pool: services})
 		}
 	}
 	return list
 }
 
-// gone is a download that is no longer listed. What was there before us comes back.
-type gone struct {
+// unlisted removes an unlisted download and restores the original file.
+type unlisted struct {
 	host *host.Host
 	note note
 	pool *starts.Pool
 }
 
 // Name implements converge.Resource.
-func (g *gone) Name() string { return "download/" + g.note.Path }
+func (g *unlisted) Name() string { return "download/" + g.note.Path }
 
-// After implements converge.Ordered: a service that goes is stopped before its program goes.
-func (g *gone) After() []string { return []string{"service/left"} }
+// After implements converge.Ordered: unlisted services stop before their programs are removed.
+func (g *unlisted) After() []string { return []string{"service/left"} }
 
 // Check implements converge.Resource.
-func (g *gone) Check(context.Context) (converge.Diff, error) {
+func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if !conffile.Exists(g.host, notePath(g.note.Path)) {
 		return converge.Diff{}, nil
 	}
 	text, what := g.note.Path+" is not listed any more", conffile.Returns(g.host, g.note.Path)
 	if g.note.Tree {
-		other, err := g.other()
+		other, err := g.addedFile()
 		if err != nil {
 			return converge.Diff{}, err
 		}
-		if what = "it goes"; other != "" {
-			what = "it stays, with " + other + ", which did not come with it"
+		if what = "it will be removed"; other != "" {
+			what = "it is kept, because " + other + " is not from the archive"
 		}
 	}
 	if what != "" {
@@ -75,25 +75,25 @@ func (g *gone) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: text}, nil
 }
 
-// Interrupts implements converge.Interrupting: a service that runs code from it cannot go on without.
-func (g *gone) Interrupts(ctx context.Context) (string, error) {
+// Interrupts implements converge.Interrupting: services may be running code from the download.
+func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 	units, err := g.pool.Using(ctx, g.note.Path)
 	return starts.Restart(units, g.note.Path+" is not listed any more"), err
 }
 
 // Apply implements converge.Resource.
-func (g *gone) Apply(context.Context) error {
+func (g *unlisted) Apply(context.Context) error {
 	if err := g.remove(); err != nil {
 		return err
 	}
 	return conffile.Remove(g.host, notePath(g.note.Path))
 }
 
-func (g *gone) remove() error {
+func (g *unlisted) remove() error {
 	if !g.note.Tree {
 		return conffile.GiveBack(g.host, g.note.Path)
 	}
-	other, err := g.other()
+	other, err := g.addedFile()
 	if err != nil || other != "" {
 		return err
 	}
@@ -111,8 +111,8 @@ func (g *gone) remove() error {
 	return nil
 }
 
-// other names something in an unpacked archive that did not come with it, or "".
-func (g *gone) other() (string, error) {
+// addedFile returns a file that was added to the unpacked directory, or "".
+func (g *unlisted) addedFile() (string, error) {
 	dir, base, err := conffile.Parent(g.host, g.note.Path, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil

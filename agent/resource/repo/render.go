@@ -13,13 +13,13 @@ import (
 type part struct {
 	uri, suite string
 	components []string
-	// signedBy is the value of Signed-By, as in reading.
+	// signedBy is the raw value of Signed-By.
 	signedBy string
 }
 
-// join writes the source of a repository beside those that there are. Apt reads no source at all where two differ in whose
-// signature counts for one suite of one archive: there the first one's does. What another source reads is left out.
-func (r *sources) join(w *wanted, others []reading) {
+// renderApt renders a repository's source without the parts that other sources cover. It reuses the key of the first source for the same
+// archive and suite, because apt rejects all sources if the keys differ.
+func (r *sources) renderApt(w *wanted, others []aptSource) {
 	var parts []part
 	whole := true
 	for _, uri := range w.repo.Uris {
@@ -27,7 +27,7 @@ func (r *sources) join(w *wanted, others []reading) {
 			p := part{uri, suite, w.repo.Components, " " + w.key.Path}
 			if first := r.first(others, uri, suite); first != nil {
 				p.signedBy, w.beside = first.signedBy, first.path
-				r.share(w, first)
+				r.shareKey(w, first)
 			}
 			p.components = missing(w.repo, &p, others)
 			if len(p.components) == 0 && covered(&p, others) {
@@ -55,17 +55,17 @@ func (r *sources) join(w *wanted, others []reading) {
 }
 
 // first returns the first source that reads an archive's suite, directly or through a mirror, or nil.
-func (r *sources) first(others []reading, uri, suite string) *reading {
+func (r *sources) first(others []aptSource, uri, suite string) *aptSource {
 	mirror := r.mirrors.rewrite(uri)
-	at := slices.IndexFunc(others, func(o reading) bool { return o.has(uri, suite) || o.has(mirror, suite) })
+	at := slices.IndexFunc(others, func(o aptSource) bool { return o.has(uri, suite) || o.has(mirror, suite) })
 	if at < 0 {
 		return nil
 	}
 	return &others[at]
 }
 
-// share settles a key for the archive of two repositories.
-func (r *sources) share(w *wanted, first *reading) {
+// shareKey makes w depend on the key file of another repository with the same archive. Different keys are an error.
+func (r *sources) shareKey(w *wanted, first *aptSource) {
 	at := slices.IndexFunc(r.wanted, func(o *wanted) bool { return o.source.Path == first.path })
 	if at < 0 {
 		return
@@ -81,20 +81,20 @@ func (r *sources) share(w *wanted, first *reading) {
 }
 
 // missing returns the components that no other source reads.
-func missing(repo *agentv1.Repository, p *part, others []reading) []string {
+func missing(repo *agentv1.Repository, p *part, others []aptSource) []string {
 	return slices.DeleteFunc(slices.Clone(repo.Components), func(component string) bool {
-		return slices.ContainsFunc(others, func(o reading) bool {
+		return slices.ContainsFunc(others, func(o aptSource) bool {
 			return !o.partial && o.has(p.uri, p.suite) && slices.Contains(o.components, component)
 		})
 	})
 }
 
 // covered reports whether other sources read a whole suite.
-func covered(p *part, others []reading) bool {
-	return slices.ContainsFunc(others, func(o reading) bool { return !o.partial && o.has(p.uri, p.suite) })
+func covered(p *part, others []aptSource) bool {
+	return slices.ContainsFunc(others, func(o aptSource) bool { return !o.partial && o.has(p.uri, p.suite) })
 }
 
-// stanza returns one of sources.list(5).
+// stanza renders a deb822 entry of sources.list(5).
 func stanza(uris, suites, components []string, signedBy string) string {
 	var b strings.Builder
 	b.WriteString("Types: deb\nURIs: " + strings.Join(uris, " ") + "\nSuites: " + strings.Join(suites, " ") + "\n")

@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// byID is where udev's rules of Compute Engine's images link disks by the names that the server gave them.
+	// On Compute Engine, udev links each disk in byID under the name that the server attached it with.
 	byID       = "dev/disk/by-id"
 	googleName = "google-disk-"
-	// models of NVMe at EC2.
+	// NVMe model names on EC2.
 	volumeModel, ephemeralModel = "Amazon Elastic Block Store", "Amazon EC2 NVMe Instance Storage"
-	// deviceAt and deviceSize say where a volume of EC2 has the device name that the server attached it by, as /dev/sdf ("Map Amazon EBS
-	// volumes to NVMe device names", EC2 User Guide; ebsnvme-id of amazon-ec2-utils).
+	// The position of an EBS volume's attachment name, such as /dev/sdf, in its controller data ("Map Amazon EBS volumes to NVMe device
+	// names", EC2 User Guide; ebsnvme-id of amazon-ec2-utils).
 	deviceAt, deviceSize = 3072, 32
 )
 
-// given returns the numbers in hardware.disks of the disks that the server named by them, by the kernel's names.
-func given(root *os.Root, names []string, identify func(*os.File) ([]byte, error)) map[string]int {
+// attachedNumbers maps kernel names to positions in hardware.disks, for disks whose cloud attachment name reveals it.
+func attachedNumbers(root *os.Root, names []string, identify func(*os.File) ([]byte, error)) map[string]int {
 	numbers := make(map[string]int)
-	links, _ := fs.ReadDir(root.FS(), byID) // elsewhere there may be none
+	links, _ := fs.ReadDir(root.FS(), byID) // the directory may not exist
 	for _, l := range links {
 		digits, ok := strings.CutPrefix(l.Name(), googleName)
 		n, err := strconv.Atoi(digits)
@@ -49,8 +49,7 @@ func given(root *os.Root, names []string, identify func(*os.File) ([]byte, error
 	return numbers
 }
 
-// attachedAs returns the number of the disk that the server attaches to an instance of EC2 by a device name: /dev/sdf is the first and
-// /dev/sdp the eleventh, which /dev/xvdba follows. It is 0 for any other.
+// attachedAs converts an EC2 device name to a disk number: /dev/sdf to /dev/sdp are 1 to 11, and /dev/xvdba is 12. Other names give 0.
 func attachedAs(device string) int {
 	device = strings.TrimPrefix(strings.Trim(device, " \x00"), "/dev/")
 	letter, more := strings.CutPrefix(device, "xvdb")
@@ -67,8 +66,7 @@ func attachedAs(device string) int {
 	return 0
 }
 
-// identifyController returns what the controller of an NVMe disk says of itself (NVM Express Base Specification, "Identify Controller data
-// structure").
+// identifyController returns an NVMe disk's "Identify Controller data structure" (NVM Express Base Specification).
 func identifyController(dev *os.File) ([]byte, error) {
 	const (
 		adminCommand = 0xc0484e41 // NVME_IOCTL_ADMIN_CMD of linux/nvme_ioctl.h
