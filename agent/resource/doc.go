@@ -9,7 +9,7 @@
 //	sysctl, filesystem                             package, module
 //	swap                                           package, the file system that holds it
 //	file                                           package, group, user, the file systems and directories in its path
-//	download                                       resolver, its owner
+//	download                                       package, group, user, resolver, proxy, filesystem
 //	network, firewall, vpn, sshd                   package, and what each declares
 //	service                                        all of the above that it may use
 //

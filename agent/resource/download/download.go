@@ -1,6 +1,7 @@
 package download
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,13 +80,7 @@ func (d *download) owner() (host.Owner, error) {
 	if err != nil {
 		return host.Owner{}, err
 	}
-	user, group := "root", "root"
-	if d.want.Owner != "" {
-		user = d.want.Owner
-	}
-	if d.want.Group != "" {
-		group = d.want.Group
-	}
+	user, group := cmp.Or(d.want.Owner, "root"), cmp.Or(d.want.Group, "root")
 	uid, ok := db.UID(user)
 	gid, ok2 := db.GID(group)
 	if !ok || !ok2 {
@@ -201,7 +196,7 @@ func (d *download) Apply(ctx context.Context) error {
 	if done, err := d.reuse(dir, base, own); done || err != nil {
 		return err
 	}
-	if err := d.client.File(ctx, dir, part, d.want.Urls, d.digest(), maxDownload); err != nil {
+	if err := d.client.File(ctx, dir, part, d.want.Urls, d.digest().NewHash(), d.digest(), maxDownload); err != nil {
 		return fmt.Errorf("%s: %w", d.want.Path, err)
 	}
 	if d.want.Extract {

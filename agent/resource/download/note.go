@@ -2,11 +2,8 @@ package download
 
 import (
 	"bufio"
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -73,16 +70,9 @@ func (d *download) readNote() (*note, error) {
 	if d.seen.note != nil {
 		return d.seen.note, nil
 	}
-	content, err := conffile.Read(d.host, notePath(d.want.Path), maxNote)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
 	n := &note{}
-	if json.Unmarshal(content, n) != nil || n.Path != d.want.Path {
-		return nil, nil // what cannot be read is as good as none
+	if err := conffile.LoadJSON(d.host, notePath(d.want.Path), maxNote, n); err != nil || n.Path != d.want.Path {
+		return nil, err
 	}
 	// After a restart, trust the note until the next content comparison is due.
 	d.seen = seen{n, time.Now()}
@@ -110,12 +100,8 @@ func (d *download) save(n *note) error {
 		return err
 	}
 	n.Known = was == nil || was.Known
-	content, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
 	d.seen = seen{n, time.Now()}
-	return conffile.Apply(d.host, &conffile.File{Path: notePath(d.want.Path), Content: content, Mode: 0o600})
+	return conffile.SaveJSON(d.host, notePath(d.want.Path), n)
 }
 
 // list walks a file or a tree, without content, in order of names.
@@ -184,7 +170,7 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	}
 	var lines []string
 	top := entries[0]
-	if mode := fromUnix(top.Mode); mode != d.mode() {
+	if mode := conffile.Mode(top.Mode); mode != d.mode() {
 		lines = append(lines, fmt.Sprintf("%s: mode %#o, wanted %#o", d.want.Path, mode.Perm(), d.mode().Perm()))
 	}
 	if int(top.UID) != own.UID || int(top.GID) != own.GID {
@@ -251,26 +237,4 @@ func diffTree(dir *os.Root, base string, was, is []entry, full bool) ([]string, 
 		lines = append(lines[:maxNamed], fmt.Sprintf("and %d more", n-maxNamed))
 	}
 	return lines, nil
-}
-
-func fromUnix(mode uint32) fs.FileMode { return conffile.Mode(mode & 0o7777) }
-
-// magic holds the first bytes of each archive format.
-var magic = []struct {
-	kind  string
-	bytes []byte
-}{
-	{"gzip", []byte{0x1f, 0x8b}}, {"xz", []byte{0xfd, '7', 'z', 'X', 'Z', 0}}, {"zstd", []byte{0x28, 0xb5, 0x2f, 0xfd}}, {"zip", []byte("PK\x03\x04")},
-}
-
-func kindOf(head []byte) string {
-	for _, m := range magic {
-		if bytes.HasPrefix(head, m.bytes) {
-			return m.kind
-		}
-	}
-	if len(head) >= 262 && string(head[257:262]) == "ustar" {
-		return "tar"
-	}
-	return ""
 }

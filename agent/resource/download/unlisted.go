@@ -2,7 +2,6 @@ package download
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,8 +32,7 @@ func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *star
 			continue
 		}
 		var n note
-		content, err := conffile.Read(h, name, maxNote)
-		if err == nil && json.Unmarshal(content, &n) == nil && n.Known && !places[n.Path] {
+		if conffile.LoadJSON(h, name, maxNote, &n) == nil && n.Known && !places[n.Path] {
 			list = append(list, &unlisted{host: h, note: n, pool: services})
 		}
 	}
@@ -97,15 +95,7 @@ func (g *unlisted) remove() error {
 	if err != nil || other != "" {
 		return err
 	}
-	dir, base, err := conffile.Parent(g.host, g.note.Path, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := dir.RemoveAll(base); err != nil {
+	if err := conffile.RemoveAll(g.host, g.note.Path); err != nil {
 		return errs.New(errs.Internal, "cannot remove %s, which is not listed any more: %w", g.note.Path, err)
 	}
 	return nil

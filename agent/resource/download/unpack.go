@@ -1,6 +1,7 @@
 package download
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -133,4 +134,24 @@ func swap(dir *os.Root, fresh, base string) error {
 		return err
 	}
 	return syncDir(dir)
+}
+
+// magic holds the first bytes of each archive format.
+var magic = []struct {
+	kind  string
+	bytes []byte
+}{
+	{"gzip", []byte{0x1f, 0x8b}}, {"xz", []byte{0xfd, '7', 'z', 'X', 'Z', 0}}, {"zstd", []byte{0x28, 0xb5, 0x2f, 0xfd}}, {"zip", []byte("PK\x03\x04")},
+}
+
+func kindOf(head []byte) string {
+	for _, m := range magic {
+		if bytes.HasPrefix(head, m.bytes) {
+			return m.kind
+		}
+	}
+	if len(head) >= 262 && string(head[257:262]) == "ustar" {
+		return "tar"
+	}
+	return ""
 }

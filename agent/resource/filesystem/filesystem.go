@@ -1,6 +1,7 @@
 package filesystem
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -37,11 +38,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 			list = append(list, sharedkernel.Refused("filesystem/"+want.Path, "file system "+want.Path))
 			continue
 		}
-		f := &filesystem{host: h, want: want, pool: pool, records: made, kind: want.Type, label: labelFor(want), all: s.Pool.GetFilesystems(), unit: host.UnitForPath(want.Path, "mount"), identify: identifyController}
+		f := &filesystem{host: h, want: want, pool: pool, records: made, kind: cmp.Or(want.Type, defaultType), label: labelFor(want), all: s.Pool.GetFilesystems(), unit: host.UnitForPath(want.Path, "mount"), identify: identifyController}
 		mounts.wanted[f.unit] = true
-		if f.kind == "" {
-			f.kind = defaultType
-		}
 		for _, other := range s.Pool.Filesystems {
 			if strings.HasPrefix(want.Path, other.Path+"/") {
 				f.after = append(f.after, "filesystem/"+other.Path)
@@ -160,14 +158,8 @@ func (f *filesystem) Apply(ctx context.Context) error {
 	if err := units.DaemonReload(ctx); err != nil {
 		return err
 	}
-	u, err := units.Unit(ctx, f.unit)
-	if err != nil {
+	if err := systemdunit.Enable(ctx, f.host, f.unit); err != nil {
 		return err
-	}
-	if u.File != "enabled" {
-		if err := units.Enable(ctx, f.unit); err != nil {
-			return err
-		}
 	}
 	switch {
 	case !p.mounted:
@@ -181,10 +173,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 
 // checkFstab returns an error if fstab has an entry for the path, which would define the same unit.
 func (f *filesystem) checkFstab() error {
-	if !conffile.Exists(f.host, fstabPath) {
-		return nil
-	}
-	b, err := conffile.Read(f.host, fstabPath, maxTable)
+	b, err := conffile.ReadOptional(f.host, fstabPath, maxTable)
 	if err != nil {
 		return err
 	}

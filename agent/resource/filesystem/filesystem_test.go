@@ -110,7 +110,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 		{"the system's disk", "is on a system disk", &agentv1.Filesystem{Device: "/dev/vda"}, nil, nil},
 		{"a partition of the system's disk", "is on a system disk", &agentv1.Filesystem{Device: "/dev/vda1"}, nil, nil},
 		{"something is mounted there", "is mounted there", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.mounted("vda1") }},
-		{"fstab has it", "/etc/fstab has a line", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.write("etc/fstab", "LABEL=x /data ext4 defaults 0 2\n") }},
+		{"fstab has it", "/etc/fstab already mounts", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.write("etc/fstab", "LABEL=x /data ext4 defaults 0 2\n") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := newMachine(t)

@@ -3,7 +3,6 @@ package filesystem
 import (
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"strings"
 	"time"
@@ -75,8 +74,7 @@ func newUUID(kind string) string {
 		return serial(b)
 	}
 	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	x := hex.EncodeToString(b)
-	return x[:8] + "-" + x[8:12] + "-" + x[12:16] + "-" + x[16:20] + "-" + x[20:]
+	return uuid(b)
 }
 
 // partition creates one partition that spans the disk, and waits for its device file.

@@ -1,9 +1,6 @@
 package filesystem
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"strings"
 	"sync"
 
@@ -34,17 +31,11 @@ type records struct {
 	mu   sync.Mutex
 }
 
+// load treats a corrupt file as empty. That is safe: a half-formatted disk then looks foreign and is left alone.
 func (r *records) load() (map[string]record, error) {
-	b, err := conffile.Read(r.host, recordPath, 1<<20)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
 	all := make(map[string]record)
-	if len(b) > 0 {
-		// A record that cannot be read would make a disk that we began to write to look like somebody else's, which is safe.
-		_ = json.Unmarshal(b, &all)
-	}
-	return all, nil
+	err := conffile.LoadJSON(r.host, recordPath, 1<<20, &all)
+	return all, err
 }
 
 // all returns the records by path.
@@ -67,9 +58,5 @@ func (r *records) put(path string, rec record) error {
 		return err
 	}
 	all[path] = rec
-	b, err := json.Marshal(all)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(r.host, &conffile.File{Path: recordPath, Content: append(b, '\n'), Mode: 0o600})
+	return conffile.SaveJSON(r.host, recordPath, all)
 }

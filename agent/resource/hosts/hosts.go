@@ -3,8 +3,6 @@ package hosts
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
@@ -47,6 +45,11 @@ type hostname struct {
 }
 
 func (r *hostname) Name() string { return "hosts/hostname" }
+
+// Triggers implements converge.Triggered. The kernel's host name raises no inotify event, so the full check covers it.
+func (r *hostname) Triggers() []converge.Trigger {
+	return []converge.Trigger{{Kind: converge.OnFile, Name: r.file.Path}}
+}
 
 func (r *hostname) Check(context.Context) (converge.Diff, error) {
 	text, err := conffile.Check(r.host, &r.file, &r.seen)
@@ -94,6 +97,11 @@ type table struct {
 
 func (r *table) Name() string { return "hosts/" + hostsPath }
 
+// Triggers implements converge.Triggered.
+func (r *table) Triggers() []converge.Trigger {
+	return []converge.Trigger{{Kind: converge.OnFile, Name: hostsPath}}
+}
+
 func (r *table) Check(context.Context) (converge.Diff, error) {
 	f, err := r.want()
 	if err != nil {
@@ -116,8 +124,8 @@ func (r *table) want() (*conffile.File, error) {
 	if _, err := netip.ParseAddr(r.address); err != nil {
 		return nil, errs.New(errs.Invalid, "cannot write %s: the machine has no address yet", hostsPath)
 	}
-	now, err := conffile.Read(r.host, hostsPath, maxHosts)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	now, err := conffile.ReadOptional(r.host, hostsPath, maxHosts)
+	if err != nil {
 		return nil, err
 	}
 	return &conffile.File{Path: hostsPath, Content: render(string(now), r.address, r.fqdn, r.name), Keep: true}, nil

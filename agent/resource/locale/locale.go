@@ -1,11 +1,9 @@
 package locale
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"strings"
 	"time"
 
@@ -69,8 +67,8 @@ func (r *locale) file() (conffile.File, error) { return edited(r.host, r.path(),
 
 // edited returns the file with its LANG lines replaced. Other settings, such as LC_TIME, are kept.
 func edited(h *host.Host, path, lang string) (conffile.File, error) {
-	now, err := conffile.Read(h, path, maxGen)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	now, err := conffile.ReadOptional(h, path, maxGen)
+	if err != nil {
 		return conffile.File{}, err
 	}
 	_, others := split(now)
@@ -144,15 +142,7 @@ func (r *locale) exists() (bool, error) {
 	if conffile.Exists(r.host, localeDir+"/"+name) || conffile.Exists(r.host, localeDir+"/"+r.name) {
 		return true, nil
 	}
-	dir, base, err := conffile.Parent(r.host, localeDir+"/"+archiveName, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	defer dir.Close()
-	f, err := dir.OpenFile(base, os.O_RDONLY, 0)
+	f, err := conffile.Open(r.host, localeDir+"/"+archiveName)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -175,11 +165,11 @@ func (r *locale) generate(ctx context.Context) error {
 	if line == "" {
 		return errs.New(errs.NotFound, "cannot generate locale %s: the system has no such locale", r.name).WithHint("see %s on the machine", supportedPath)
 	}
-	now, err := conffile.Read(r.host, genPath, maxGen)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	now, err := conffile.ReadOptional(r.host, genPath, maxGen)
+	if err != nil {
 		return err
 	}
-	if err := conffile.Apply(r.host, &conffile.File{Path: genPath, Content: withLine(now, line)}); err != nil {
+	if err := conffile.Apply(r.host, &conffile.File{Path: genPath, Content: conffile.WithLine(string(now), line)}); err != nil {
 		return err
 	}
 	if _, err := command.Run(ctx, r.host, host.Command{Path: "locale-gen", Timeout: genTimeout}); err != nil {
@@ -212,17 +202,4 @@ func entry(supported []byte, name string) string {
 		}
 	}
 	return ""
-}
-
-// withLine returns a list of locales with the line, which it may have already.
-func withLine(now []byte, line string) []byte {
-	for l := range strings.Lines(string(now)) {
-		if strings.TrimSpace(l) == line {
-			return now
-		}
-	}
-	if len(now) > 0 && !bytes.HasSuffix(now, []byte("\n")) {
-		now = append(now, '\n')
-	}
-	return append(now, line+"\n"...)
 }

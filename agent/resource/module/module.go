@@ -3,8 +3,6 @@ package module
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io/fs"
 	"path"
 	"strings"
 	"time"
@@ -146,8 +144,8 @@ const (
 )
 
 func (m *module) state() (moduleState, error) {
-	modules, err := conffile.Read(m.host, "/proc/modules", maxFile)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	modules, err := conffile.ReadOptional(m.host, "/proc/modules", maxFile)
+	if err != nil {
 		return 0, errs.New(errs.Internal, "cannot read which modules are loaded: %w", err)
 	}
 	if now := find(modules, m.want.Name); now != unloaded {

@@ -99,11 +99,7 @@ func writeNote(h *host.Host, n note) error {
 	if n.Link == "" {
 		return conffile.Remove(h, notePath)
 	}
-	content, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(h, &conffile.File{Path: notePath, Content: append(content, '\n'), Mode: 0o600})
+	return conffile.SaveJSON(h, notePath, n)
 }
 
 // live is an interface's current state.
@@ -131,11 +127,7 @@ func diff(now live, want config, before note) change {
 	if mtu != 0 && mtu != now.link.MTU {
 		c.mtu = mtu
 	}
-	for _, a := range want.Addresses {
-		if !slices.Contains(now.addresses, a) {
-			c.newAddresses = append(c.newAddresses, a)
-		}
-	}
+	c.newAddresses = without(want.Addresses, now.addresses)
 	for _, a := range before.Addresses {
 		if !slices.Contains(want.Addresses, a) && slices.Contains(now.addresses, a) {
 			c.oldAddresses = append(c.oldAddresses, a)

@@ -4,18 +4,11 @@ import (
 	"context"
 	"slices"
 	"strings"
-
-	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 )
 
 // Interrupts implements converge.Interrupting.
 func (n *network) Interrupts(ctx context.Context) (string, error) {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	s, err := n.readSituation(c)
+	s, err := n.readSituation()
 	if err != nil {
 		return "", err
 	}

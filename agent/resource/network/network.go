@@ -1,10 +1,9 @@
 package network
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -56,7 +55,7 @@ type situation struct {
 	change change
 }
 
-func (n *network) readSituation(c *rtnl.Conn) (*situation, error) {
+func (n *network) readSituation() (*situation, error) {
 	if n.broken != nil {
 		return nil, n.broken
 	}
@@ -64,7 +63,7 @@ func (n *network) readSituation(c *rtnl.Conn) (*situation, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := primaryLink(c, n.address, before.Link)
+	now, err := primaryLink(n.address, before.Link)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +76,12 @@ func (n *network) readSituation(c *rtnl.Conn) (*situation, error) {
 }
 
 // primaryLink finds the interface that has the machine's address, or the one that was changed before.
-func primaryLink(c *rtnl.Conn, address, name string) (live, error) {
+func primaryLink(address, name string) (live, error) {
+	c, err := rtnl.Dial()
+	if err != nil {
+		return live{}, err
+	}
+	defer c.Close()
 	links, err := c.Links()
 	if err != nil {
 		return live{}, err
@@ -109,8 +113,8 @@ func (n *network) facts(l rtnl.Link) (facts, error) {
 		"/etc/network/interfaces":                              &f.interfaces,
 		"/run/network/ifstate":                                 &f.ifstate,
 	} {
-		b, err := conffile.Read(n.host, path, maxFact)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		b, err := conffile.ReadOptional(n.host, path, maxFact)
+		if err != nil {
 			return facts{}, err
 		}
 		*to = string(b)
@@ -131,12 +135,7 @@ func (n *network) facts(l rtnl.Link) (facts, error) {
 
 // Check implements converge.Resource.
 func (n *network) Check(context.Context) (converge.Diff, error) {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return converge.Diff{}, err
-	}
-	defer c.Close()
-	s, err := n.readSituation(c)
+	s, err := n.readSituation()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -180,9 +179,7 @@ func (s *situation) noteAfter(want config) note {
 		a.File = s.file.Path
 	}
 	if want.MTU != 0 {
-		if a.OldMTU = s.before.OldMTU; a.OldMTU == 0 {
-			a.OldMTU = s.now.link.MTU
-		}
+		a.OldMTU = cmp.Or(s.before.OldMTU, s.now.link.MTU)
 	}
 	d := s.noteDuring(want)
 	for _, x := range want.Addresses {
@@ -200,27 +197,15 @@ func (s *situation) noteAfter(want config) note {
 
 // noteDuring returns the note for a change in progress, which covers both old and new additions.
 func (s *situation) noteDuring(want config) note {
-	d := note{Link: s.now.link.Name, File: s.before.File, OldMTU: s.before.OldMTU, config: config{MTU: want.MTU}}
-	if d.MTU == 0 {
-		d.MTU = s.before.MTU
-	}
+	d := note{Link: s.now.link.Name, File: s.before.File, OldMTU: s.before.OldMTU, config: config{MTU: cmp.Or(want.MTU, s.before.MTU)}}
 	if d.MTU != 0 && d.OldMTU == 0 {
 		d.OldMTU = s.now.link.MTU
 	}
 	if d.File == "" && s.file != nil {
 		d.File = s.file.Path
 	}
-	d.Addresses, d.Routes = slices.Clone(s.before.Addresses), slices.Clone(s.before.Routes)
-	for _, a := range s.change.newAddresses {
-		if !slices.Contains(d.Addresses, a) {
-			d.Addresses = append(d.Addresses, a)
-		}
-	}
-	for _, r := range s.change.newRoutes {
-		if !slices.Contains(d.Routes, r) {
-			d.Routes = append(d.Routes, r)
-		}
-	}
+	d.Addresses = slices.Concat(s.before.Addresses, without(s.change.newAddresses, s.before.Addresses))
+	d.Routes = slices.Concat(s.before.Routes, without(s.change.newRoutes, s.before.Routes))
 	return d
 }
 
@@ -231,7 +216,7 @@ func (n *network) Apply(context.Context) error {
 		return err
 	}
 	defer c.Close()
-	s, err := n.readSituation(c)
+	s, err := n.readSituation()
 	if err != nil {
 		return err
 	}
@@ -261,12 +246,7 @@ func (n *network) Guard() converge.Guard {
 
 // Undo implements converge.Guarded.
 func (n *network) Undo(context.Context) (converge.Undo, error) {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return converge.Undo{}, err
-	}
-	defer c.Close()
-	s, err := n.readSituation(c)
+	s, err := n.readSituation()
 	if err != nil {
 		return converge.Undo{}, err
 	}

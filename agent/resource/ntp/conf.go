@@ -2,7 +2,10 @@ package ntp
 
 import (
 	"path"
+	"slices"
 	"strings"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
 // sources renders the agent's part of chrony.conf(5). Servers are polled often; pools are public, so they get the default rate.
@@ -22,7 +25,7 @@ func sources(servers, pools []string) []byte {
 
 // timesyncdConf renders timesyncd.conf(5), which treats servers and pools alike. It clears the distribution's defaults.
 func timesyncdConf(servers, pools []string) []byte {
-	all := strings.Join(append(append([]string(nil), servers...), pools...), " ")
+	all := strings.Join(slices.Concat(servers, pools), " ")
 	return []byte("# Managed by provisionr-agent.\n[Time]\nNTP=\nNTP=" + all + "\nFallbackNTP=\nPollIntervalMaxSec=64\n")
 }
 
@@ -30,7 +33,6 @@ func timesyncdConf(servers, pools []string) []byte {
 // include line. Both may be empty. With off false, it reverts these edits.
 func editMainConf(now []byte, off bool, include, sources string) []byte {
 	var b strings.Builder
-	included := false
 	for line := range strings.Lines(string(now)) {
 		rest, marked := strings.CutPrefix(line, mark)
 		f := strings.Fields(rest)
@@ -38,7 +40,7 @@ func editMainConf(now []byte, off bool, include, sources string) []byte {
 			len(f) == 2 && f[0] == "sourcedir" && path.Clean(f[1]) == sources
 		switch {
 		case include != "" && strings.TrimSpace(line) == include:
-			if included = true; !off {
+			if !off {
 				continue
 			}
 		case marked && !off, marked && !contends:
@@ -48,11 +50,8 @@ func editMainConf(now []byte, off bool, include, sources string) []byte {
 		}
 		b.WriteString(line)
 	}
-	if off && include != "" && !included {
-		if s := b.String(); s != "" && !strings.HasSuffix(s, "\n") {
-			b.WriteString("\n")
-		}
-		b.WriteString(include + "\n")
+	if off && include != "" {
+		return conffile.WithLine(b.String(), include)
 	}
 	return []byte(b.String())
 }

@@ -30,10 +30,7 @@ const (
 
 // readValue reads a small file; "" if there is none.
 func readValue(h *host.Host, path string) (string, error) {
-	content, err := conffile.Read(h, path, maxConf)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
+	content, err := conffile.ReadOptional(h, path, maxConf)
 	return strings.TrimSpace(string(content)), err
 }
 
@@ -112,14 +109,7 @@ func (s *selinux) Apply(ctx context.Context) error {
 				b.WriteString(line)
 			}
 		}
-		if out := b.String(); out != "" && !strings.HasSuffix(out, "\n") {
-			b.WriteString("\n")
-		}
-		b.WriteString("SELINUX=" + s.mode + "\n")
-		f, err := conffile.Edited(s.host, selinuxConf, []byte(b.String()))
-		if err == nil {
-			err = conffile.Apply(s.host, &f)
-		}
+		err := conffile.Rewrite(s.host, selinuxConf, conffile.WithLine(b.String(), "SELINUX="+s.mode))
 		if err == nil && running == "disabled" && s.mode != "disabled" {
 			// Files written while SELinux was disabled have no labels, so enforcing would block all logins.
 			err = conffile.Apply(s.host, &conffile.File{Path: relabelPath})
@@ -211,9 +201,7 @@ func (a *apparmor) Apply(ctx context.Context) error {
 			return errors.Join(err, conffile.Restore(a.host, before))
 		}
 		// Remove the file, so that the next check retries.
-		f := a.file()
-		f.Absent = true
-		return errors.Join(err, conffile.Apply(a.host, f))
+		return errors.Join(err, conffile.Remove(a.host, apparmorGrub))
 	}
 	return nil
 }

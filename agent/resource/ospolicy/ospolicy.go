@@ -148,9 +148,6 @@ func (u *upgrades) Check(ctx context.Context) (converge.Diff, error) {
 	}
 	if running := unit.Active == "active" && unit.File == "enabled"; running != u.enabled && (u.enabled || unit.Load != "not-found") {
 		text = strings.TrimPrefix(text+"\n"+u.timer+":\n-"+unit.Active+", "+unit.File+"\n+"+map[bool]string{true: "active, enabled", false: "inactive, disabled"}[u.enabled], "\n")
-		if !u.enabled && unit.Active != "active" && unit.File != "enabled" {
-			text = ""
-		}
 	}
 	return converge.Diff{Text: text}, nil
 }

@@ -94,8 +94,8 @@ func (a *apt) checksum(name string, h hash.Hash) (string, error) {
 
 // markAutomatic marks dependencies as automatically installed, as apt-get would (apt-mark(8)).
 func (a *apt) markAutomatic(j *journal) error {
-	content, err := conffile.Read(a.host, statesPath, maxStates)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	content, err := conffile.ReadOptional(a.host, statesPath, maxStates)
+	if err != nil {
 		return err
 	}
 	var b strings.Builder

@@ -3,6 +3,7 @@ package pkg
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -66,18 +67,14 @@ func (a *apt) begin(ctx context.Context) (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := allowServices(a.host); err != nil {
-		return nil, errors.Join(err, unlock())
+	if err := denyServices(a.host); err != nil {
+		return nil, errors.Join(fmt.Errorf("cannot block service starts: %w", err), unlock())
 	}
-	allow, err := denyServices(a.host)
+	scheduleIndex, err := a.deferManIndex()
 	if err != nil {
-		return nil, errors.Join(err, unlock())
+		return nil, errors.Join(err, allowServices(a.host), unlock())
 	}
-	putOff, err := a.deferManIndex()
-	if err != nil {
-		return nil, errors.Join(err, allow(), unlock())
-	}
-	return func() error { return errors.Join(putOff(ctx), allow(), unlock()) }, nil
+	return func() error { return errors.Join(scheduleIndex(ctx), allowServices(a.host), unlock()) }, nil
 }
 
 // transact applies a change. If the lists lack a package, it updates them and tries once more.
@@ -180,11 +177,7 @@ func (a *apt) installArgs(c *change, options ...string) []string {
 	}
 	args = append(args, "install")
 	for _, t := range c.install {
-		if t.version != "" {
-			args = append(args, t.name+"="+t.version)
-		} else {
-			args = append(args, t.name)
-		}
+		args = append(args, t.argument("="))
 	}
 	for _, name := range c.remove {
 		args = append(args, name+"-")

@@ -43,6 +43,14 @@ type target struct {
 	have string
 }
 
+// argument returns the name, followed by the separator and version if there is one.
+func (t target) argument(separator string) string {
+	if t.version == "" {
+		return t.name
+	}
+	return t.name + separator + t.version
+}
+
 // change lists the required package operations.
 type change struct {
 	// lines is the diff shown to users.

@@ -34,7 +34,7 @@ func (d *dnf) matches(want, have string) bool {
 	if have == "" {
 		return false
 	}
-	if !strings.Contains(want, ":") && !strings.Contains(have, ":") || strings.Contains(want, ":") && strings.Contains(have, ":") {
+	if strings.Contains(want, ":") == strings.Contains(have, ":") {
 		release := strings.LastIndex(have, "-")
 		return want == have || release >= 0 && want == have[:release]
 	}
@@ -136,11 +136,7 @@ func (d *dnf) install(ctx context.Context, conf string, targets []target) error 
 	}
 	specs := []string{"install"}
 	for _, t := range targets {
-		if t.version != "" {
-			specs = append(specs, t.name+"-"+t.version)
-		} else {
-			specs = append(specs, t.name)
-		}
+		specs = append(specs, t.argument("-"))
 	}
 	err := d.run(ctx, "change packages", d.argsWith(conf, specs...))
 	if !errs.Is(err, errs.NotFound) {

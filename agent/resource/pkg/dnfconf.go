@@ -2,8 +2,6 @@ package pkg
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -21,10 +19,7 @@ const (
 
 // excluded returns the packages that our line of dnf.conf holds.
 func (d *dnf) excluded() ([]string, error) {
-	content, err := conffile.Read(d.host, dnfConf, maxDnfConf)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	content, err := conffile.ReadOptional(d.host, dnfConf, maxDnfConf)
 	for line := range strings.Lines(string(content)) {
 		if names, ok := strings.CutPrefix(line, holdMark); ok {
 			return strings.Fields(names), nil
@@ -40,8 +35,8 @@ func (d *dnf) setHolds(_ context.Context, hold, release []string) error {
 
 // writeHolds writes dnf.conf with updated holds to path.
 func (d *dnf) writeHolds(path string, hold, release []string) error {
-	content, err := conffile.Read(d.host, dnfConf, maxDnfConf)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	content, err := conffile.ReadOptional(d.host, dnfConf, maxDnfConf)
+	if err != nil {
 		return err
 	}
 	held, err := d.excluded()

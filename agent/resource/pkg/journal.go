@@ -60,13 +60,7 @@ func (a *apt) newJournal(targets []target, adds []stanza) *journal {
 	return j
 }
 
-func (a *apt) writeJournal(j *journal) error {
-	content, err := json.Marshal(j)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(a.host, &conffile.File{Path: journalPath, Content: content, Mode: 0o600})
-}
+func (a *apt) writeJournal(j *journal) error { return conffile.SaveJSON(a.host, journalPath, j) }
 
 // closeJournal syncs the transaction's writes and removes the journal.
 func (a *apt) closeJournal() error {

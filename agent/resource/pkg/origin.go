@@ -4,10 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 
@@ -42,13 +39,9 @@ func (l *ledger) read() (*packageNotes, error) {
 		return l.last, nil
 	}
 	n := &packageNotes{}
-	content, err := conffile.Read(l.host, ledgerPath, maxLedger)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
 	// Corrupt notes are rebuilt.
-	if err == nil && json.Unmarshal(content, n) != nil {
-		n = &packageNotes{}
+	if err := conffile.LoadJSON(l.host, ledgerPath, maxLedger, n); err != nil {
+		return nil, err
 	}
 	l.last = n
 	return n, nil
@@ -67,11 +60,7 @@ func (p *packages) updateNotes(f func(*packageNotes)) error {
 		n.Origins = make(map[string]string)
 	}
 	f(n)
-	content, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	if err := conffile.Apply(p.host, &conffile.File{Path: ledgerPath, Content: content, Mode: 0o600}); err != nil {
+	if err := conffile.SaveJSON(p.host, ledgerPath, n); err != nil {
 		return err
 	}
 	p.ledger.last = n

@@ -57,7 +57,7 @@ func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 	for _, r := range s.Pool.GetRepositories() {
 		p.repositories[r.Name] = r
 	}
-	if Dnf(s) {
+	if s.Machine.GetOs().GetDistribution() == "fedora" {
 		p.manager = &dnf{host: h, limits: l}
 	} else {
 		p.manager = &apt{host: h, limits: l, status: status{host: h}}
@@ -65,19 +65,13 @@ func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 	return p
 }
 
-// Dnf reports whether the machine's packages are dnf's; they are apt's otherwise.
-func Dnf(s *desired.State) bool { return s.Machine.GetOs().GetDistribution() == "fedora" }
-
 // wanted returns the pool's packages and the implied ones. The pool's entry for a package takes precedence.
 func wanted(s *desired.State) []*agentv1.Package {
 	want := slices.Clone(s.Pool.GetPackages())
-	imply := func(name string) {
+	for _, name := range implied.Packages(s) {
 		if !slices.ContainsFunc(want, func(p *agentv1.Package) bool { return p.Name == name }) {
 			want = append(want, &agentv1.Package{Name: name})
 		}
-	}
-	for _, name := range implied.Packages(s) {
-		imply(name)
 	}
 	return want
 }

@@ -293,7 +293,7 @@ func TestFailuresAreNamed(t *testing.T) {
 func TestAfterACrash(t *testing.T) {
 	m := newMachine(t)
 	m.write(policyPath, "#!/bin/sh\n# of the admin\nexit 0\n")
-	if _, err := denyServices(&m.host); err != nil { // and never taken away
+	if err := denyServices(&m.host); err != nil { // and never taken away
 		t.Fatal(err)
 	}
 	m.write(updatesPath+"/0001", "")

@@ -57,10 +57,7 @@ const maxPolicy = 64 << 10
 
 // policyIsOurs reports whether the policy in place is ours.
 func policyIsOurs(h *host.Host) (bool, error) {
-	content, err := conffile.Read(h, policyPath, maxPolicy)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
+	content, err := conffile.ReadOptional(h, policyPath, maxPolicy)
 	return strings.Contains(string(content), policyMarker), err
 }
 
@@ -70,37 +67,20 @@ func hasStalePolicy(h *host.Host) bool {
 	return mine || err == nil && conffile.Exists(h, policySaved)
 }
 
-// denyServices installs the agent's policy and returns a function that removes it.
-func denyServices(h *host.Host) (allow func() error, err error) {
-	mine, err := policyIsOurs(h)
-	if err != nil {
-		return nil, fmt.Errorf("cannot block service starts: %w", err)
-	}
-	if !mine && conffile.Exists(h, policyPath) {
-		if err := keepPolicy(h); err != nil {
-			return nil, fmt.Errorf("cannot block service starts: %w", err)
-		}
-	}
-	if err := forgetRan(h); err != nil {
-		return nil, fmt.Errorf("cannot block service starts: %w", err)
-	}
-	if err := conffile.Apply(h, &conffile.File{Path: policyPath, Content: []byte(policy), Mode: 0o755}); err != nil {
-		return nil, fmt.Errorf("cannot block service starts: %w", err)
-	}
-	return func() error { return allowServices(h) }, nil
-}
-
-// forgetRan removes what an earlier transaction noted.
-func forgetRan(h *host.Host) error {
-	dir, base, err := conffile.Parent(h, ranDir, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+// denyServices installs the agent's policy, after cleaning up any interrupted transaction's.
+func denyServices(h *host.Host) error {
+	if err := allowServices(h); err != nil {
 		return err
 	}
-	defer dir.Close()
-	return dir.RemoveAll(base)
+	if conffile.Exists(h, policyPath) {
+		if err := keepPolicy(h); err != nil {
+			return err
+		}
+	}
+	if err := conffile.RemoveAll(h, ranDir); err != nil {
+		return err
+	}
+	return conffile.Apply(h, &conffile.File{Path: policyPath, Content: []byte(policy), Mode: 0o755})
 }
 
 // allowServices restores the original policy. It is idempotent, even after a crash.

@@ -2,8 +2,6 @@ package pkg
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -162,10 +160,7 @@ func (a *apt) configDecides() (bool, error) {
 		files = append(files, "/etc/apt/apt.conf.d/"+name)
 	}
 	for _, file := range files {
-		content, err := conffile.Read(a.host, file, 1<<20)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
+		content, err := conffile.ReadOptional(a.host, file, 1<<20)
 		if err != nil {
 			return false, err
 		}

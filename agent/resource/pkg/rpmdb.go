@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"strings"
 	"syscall"
@@ -45,8 +44,8 @@ func (d *dnf) packages(ctx context.Context) (*installed, error) {
 	if key == "" {
 		return parseRPM(nil), nil // nothing was ever installed
 	}
-	content, err := conffile.Read(d.host, rpmCopy, maxRPMCopy)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	content, err := conffile.ReadOptional(d.host, rpmCopy, maxRPMCopy)
+	if err != nil {
 		return nil, err
 	}
 	first, rest, _ := bytes.Cut(content, []byte("\n"))
@@ -124,9 +123,7 @@ func (d *dnf) key() (string, error) {
 // parseRPM reads lines of name, epoch:version-release, and provided names.
 func parseRPM(content []byte) *installed {
 	in := &installed{versions: make(map[string]string), provided: make(map[string]bool)}
-	r := bytes.NewBuffer(content)
-	for {
-		line, err := r.ReadString('\n')
+	for line := range strings.Lines(string(content)) {
 		f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3)
 		if len(f) == 3 && f[0] != "" && f[0] != "gpg-pubkey" {
 			if old, twice := in.versions[f[0]]; !twice || compareVersions(strings.TrimPrefix(f[1], "0:"), old) > 0 {
@@ -139,8 +136,6 @@ func parseRPM(content []byte) *installed {
 				}
 			}
 		}
-		if err == io.EOF {
-			return in
-		}
 	}
+	return in
 }

@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -123,9 +121,6 @@ type proxy struct {
 // Name implements converge.Resource.
 func (p *proxy) Name() string { return "proxy/http" }
 
-// After implements converge.Ordered.
-func (p *proxy) After() []string { return nil }
-
 // Triggers implements converge.Triggered.
 func (p *proxy) Triggers() []converge.Trigger {
 	var list []converge.Trigger
@@ -161,17 +156,13 @@ func (p *proxy) Apply(ctx context.Context) error {
 	if err != nil || is == want {
 		return err
 	}
-	f, err := conffile.Edited(p.host, dnfPath, []byte(want))
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(p.host, &f)
+	return conffile.Rewrite(p.host, dnfPath, []byte(want))
 }
 
 // dnfConf returns the current and desired dnf.conf. The proxy goes below a marker in [main].
 func (p *proxy) dnfConf() (is, want string, err error) {
-	content, err := conffile.Read(p.host, dnfPath, maxDnf)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	content, err := conffile.ReadOptional(p.host, dnfPath, maxDnf)
+	if err != nil {
 		return "", "", err
 	}
 	is = string(content)

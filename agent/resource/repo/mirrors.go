@@ -46,9 +46,6 @@ type edit struct {
 // Name implements converge.Resource.
 func (m *mirrors) Name() string { return "proxy/mirrors" }
 
-// After implements converge.Ordered.
-func (m *mirrors) After() []string { return nil }
-
 // Triggers implements converge.Triggered.
 func (m *mirrors) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: m.layout.sources}, {Kind: converge.OnFile, Name: aptList}}
@@ -83,13 +80,8 @@ func (m *mirrors) Apply(ctx context.Context) error {
 	if err := testTogether(ctx, m.host, m.layout, files); err != nil {
 		return errs.New(errs.KindOf(err), "the system's sources stay as they were, without the network's package mirrors: %w", err).WithHint("%s", errs.HintOf(err))
 	}
-	content, err := json.Marshal(keep)
-	if err != nil {
-		return err
-	}
-	note := conffile.File{Path: savedPath, Content: content, Mode: 0o600}
 	if len(keep) > 0 {
-		if err := conffile.Apply(m.host, &note); err != nil {
+		if err := conffile.SaveJSON(m.host, savedPath, keep); err != nil {
 			return err
 		}
 	}
@@ -101,8 +93,7 @@ func (m *mirrors) Apply(ctx context.Context) error {
 	if len(keep) > 0 {
 		return nil
 	}
-	note.Absent = true
-	return conffile.Apply(m.host, &note)
+	return conffile.Remove(m.host, savedPath)
 }
 
 // plan returns the required edits and the originals to save.

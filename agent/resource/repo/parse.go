@@ -1,8 +1,6 @@
 package repo
 
 import (
-	"errors"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -38,10 +36,7 @@ func (r *sources) foreignSources() ([]aptSource, error) {
 		if !strings.HasPrefix(path, "/etc/apt/sources.list") {
 			continue // a list of mirrors
 		}
-		content, err := conffile.Read(r.host, path, maxFile)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
+		content, err := conffile.ReadOptional(r.host, path, maxFile)
 		if err != nil {
 			return nil, err
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -90,10 +89,10 @@ func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 	if r.layout.name == dnfLayout.name {
 		dir = trialDirDnf
 	}
-	defer func() { err = errors.Join(err, remove(r.host, dir)) }()
+	defer func() { err = errors.Join(err, conffile.RemoveAll(r.host, dir)) }()
 	key, source := w.key, w.source
 	key.Path, source.Path = dir+"/"+path.Base(key.Path), dir+"/"+path.Base(source.Path)
-	if err := errors.Join(remove(r.host, dir), conffile.Apply(r.host, &key)); err != nil {
+	if err := errors.Join(conffile.RemoveAll(r.host, dir), conffile.Apply(r.host, &key)); err != nil {
 		return err
 	}
 	if r.layout.name == dnfLayout.name {
@@ -123,12 +122,12 @@ func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string
 
 // isInstalled reports whether the repository's key is installed and the current sources cover all of it.
 func (r *sources) isInstalled(w *wanted) (bool, error) {
-	if key, err := conffile.Read(r.host, w.key.Path, maxKey); err != nil || !bytes.Equal(key, w.key.Content) {
-		return false, ignoreMissing(err)
+	if key, err := conffile.ReadOptional(r.host, w.key.Path, maxKey); err != nil || !bytes.Equal(key, w.key.Content) {
+		return false, err
 	}
-	source, err := conffile.Read(r.host, w.source.Path, maxFile)
-	if err != nil || bytes.Equal(source, w.source.Content) || r.layout.name == dnfLayout.name {
-		return err == nil && bytes.Equal(source, w.source.Content), ignoreMissing(err)
+	source, err := conffile.ReadOptional(r.host, w.source.Path, maxFile)
+	if err != nil || len(source) == 0 || bytes.Equal(source, w.source.Content) || r.layout.name == dnfLayout.name {
+		return err == nil && bytes.Equal(source, w.source.Content), err
 	}
 	others, err := r.foreignSources()
 	if err != nil {
@@ -144,13 +143,6 @@ func (r *sources) isInstalled(w *wanted) (bool, error) {
 		}
 	}
 	return true, nil
-}
-
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
 }
 
 // testTogether tests whether apt would accept its sources with our files in place.
@@ -173,8 +165,8 @@ func testTogether(ctx context.Context, h *host.Host, l layout, files []file) (er
 	if l.name == dnfLayout.name || len(files) == 0 {
 		return nil
 	}
-	defer func() { err = errors.Join(err, remove(h, trialDir)) }()
-	if err := remove(h, trialDir); err != nil {
+	defer func() { err = errors.Join(err, conffile.RemoveAll(h, trialDir)) }()
+	if err := conffile.RemoveAll(h, trialDir); err != nil {
 		return err
 	}
 	names, err := conffile.List(h, l.sources, "*")
@@ -208,14 +200,4 @@ func testTogether(ctx context.Context, h *host.Host, l layout, files []file) (er
 		}
 	}
 	return packager.TryTogether(ctx, h, list, trialDir)
-}
-
-// remove removes a directory of trials with all that is in it.
-func remove(h *host.Host, name string) error {
-	dir, base, err := conffile.Parent(h, name, false)
-	if err != nil {
-		return ignoreMissing(err)
-	}
-	defer dir.Close()
-	return dir.RemoveAll(base)
 }

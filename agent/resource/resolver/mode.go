@@ -135,19 +135,6 @@ func dropIn(zones []string) []byte {
 // leaveConf stops NetworkManager from writing resolv.conf (NetworkManager.conf(5)). It still writes its private copy.
 const leaveConf = "# Managed by provisionr-agent.\n[main]\nrc-manager=unmanaged\n"
 
-// withLine returns a text with one more line, after all that is there; the same text where it has the line.
-func withLine(text, line string) []byte {
-	for l := range strings.Lines(text) {
-		if strings.TrimSpace(l) == line {
-			return []byte(text)
-		}
-	}
-	if text != "" && !strings.HasSuffix(text, "\n") {
-		text += "\n"
-	}
-	return []byte(text + line + "\n")
-}
-
 const (
 	// headLine comes first in the resolv.conf that Debian's resolvconf makes.
 	headLine = "nameserver 127.0.0.62"

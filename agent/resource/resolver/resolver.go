@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
@@ -107,10 +106,10 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, managerUnit) }
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	case debianResolvconf:
-		configure(headPath, withLine(f.head, headLine))
+		configure(headPath, conffile.WithLine(f.head, headLine))
 		p.reload = r.update
 	case openresolv:
-		configure(settingsPath, withLine(f.settings, settingsLine))
+		configure(settingsPath, conffile.WithLine(f.settings, settingsLine))
 		p.reload = r.update
 	default:
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
@@ -188,7 +187,7 @@ func (r *resolver) Apply(ctx context.Context) error {
 		}
 	}
 	if p.relink {
-		return r.linkToStub()
+		return conffile.ApplyLink(r.host, confPath, stubLink, nil)
 	}
 	return nil
 }
@@ -264,24 +263,4 @@ func resolveLink(target string) string {
 		return target
 	}
 	return "/etc/" + target
-}
-
-// linkToStub makes /etc/resolv.conf lead to systemd-resolved, in one step.
-func (r *resolver) linkToStub() error {
-	dir, base, err := conffile.Parent(r.host, confPath, true)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	const temp = ".resolv.conf.provisionr"
-	if err := dir.Remove(temp); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	if err := dir.Symlink(stubLink, temp); err != nil {
-		return fmt.Errorf("cannot link %s: %w", confPath, err)
-	}
-	if err := dir.Rename(temp, base); err != nil {
-		return errors.Join(fmt.Errorf("cannot link %s: %w", confPath, err), dir.Remove(temp))
-	}
-	return nil
 }

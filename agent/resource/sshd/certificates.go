@@ -2,9 +2,7 @@ package sshd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -93,19 +91,6 @@ func (c *certificates) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: authoritiesPath}, {Kind: converge.OnFile, Name: principalsDir}, {Kind: converge.OnFile, Name: sshDir}}
 }
 
-// load returns what is remembered. What cannot be read counts as nothing: certificates are asked for again.
-func (c *certificates) load() (*issued, error) {
-	b, err := conffile.Read(c.host, issuedPath, 1<<20)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	in := &issued{}
-	if json.Unmarshal(b, in) != nil {
-		in = &issued{}
-	}
-	return in, nil
-}
-
 // due returns the reason to request certificates, or "".
 func (c *certificates) due(in *issued, keys []hostKey) string {
 	switch {
@@ -172,9 +157,10 @@ func (c *certificates) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(c.due(in, keys), text)}, err
 }
 
+// present returns the stored certificates and the host keys. If the store is corrupt, certificates are requested again.
 func (c *certificates) present() (*issued, []hostKey, error) {
-	in, err := c.load()
-	if err != nil {
+	in := &issued{}
+	if err := conffile.LoadJSON(c.host, issuedPath, 1<<20, in); err != nil {
 		return nil, nil, err
 	}
 	keys, err := hostKeys(c.host)
@@ -235,9 +221,5 @@ func (c *certificates) requestCertificates(ctx context.Context, keys []hostKey) 
 		}
 		in.Certs[lines[i]] = cert
 	}
-	b, err := json.Marshal(in)
-	if err != nil {
-		return nil, err
-	}
-	return in, conffile.Apply(c.host, &conffile.File{Path: issuedPath, Content: append(b, '\n'), Mode: 0o600})
+	return in, conffile.SaveJSON(c.host, issuedPath, in)
 }

@@ -3,9 +3,6 @@ package sshd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"maps"
 	"regexp"
 	"slices"
@@ -34,15 +31,9 @@ var refusal = sync.OnceValue(func() *regexp.Regexp {
 
 // refused returns the settings that sshd was found to refuse.
 func refused(h *host.Host) (map[string]string, error) {
-	b, err := conffile.Read(h, refusedPath, maxRefused)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	list := make(map[string]string)
-	if json.Unmarshal(b, &list) != nil || list == nil {
-		list = make(map[string]string)
-	}
-	return list, nil
+	var list map[string]string
+	err := conffile.LoadJSON(h, refusedPath, maxRefused, &list)
+	return list, err
 }
 
 // findRejected finds the settings that sshd rejects, so that the rest can be applied. It tests each alone, and then in combination.
@@ -67,11 +58,7 @@ func (c *config) findRejected(ctx context.Context) (map[string]string, error) {
 	if err := conffile.Remove(c.host, trialPath); err != nil {
 		return nil, err
 	}
-	content, err := json.Marshal(list)
-	if err != nil {
-		return nil, err
-	}
-	return list, conffile.Apply(c.host, &conffile.File{Path: refusedPath, Content: append(content, '\n'), Mode: 0o600, Absent: len(list) == 0})
+	return list, conffile.SaveJSON(c.host, refusedPath, list)
 }
 
 // findRejectedCombination tests the lines together. If sshd rejects them, it adds to list the one line whose removal helps, or else all.

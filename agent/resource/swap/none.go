@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -30,23 +29,15 @@ func (n *none) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: fstabPath}, {Kind: converge.OnUnit, Name: "swap.target"}}
 }
 
-// files are those of others that would begin to swap at the next boot: fstab.
+// files returns fstab with its swap entries disabled, if it has any.
 func (n *none) files() ([]conffile.File, error) {
-	var files []conffile.File
-	now, err := conffile.Read(n.host, fstabPath, maxTable)
-	switch {
-	case err == nil:
-		if without := withoutSwap(now); !bytes.Equal(without, now) {
-			f, err := conffile.Edited(n.host, fstabPath, without)
-			if err != nil {
-				return nil, err
-			}
-			files = append(files, f)
-		}
-	case !errors.Is(err, fs.ErrNotExist):
+	now, err := conffile.ReadOptional(n.host, fstabPath, maxTable)
+	without := withoutSwap(now)
+	if err != nil || bytes.Equal(without, now) {
 		return nil, err
 	}
-	return files, nil
+	f, err := conffile.Edited(n.host, fstabPath, without)
+	return []conffile.File{f}, err
 }
 
 // withoutSwap comments out the lines of swap.

@@ -1,6 +1,7 @@
 package swap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,10 +49,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case want.SizeMib == 0:
 		return []converge.Resource{&none{host: h}}
 	}
-	path := want.Path
-	if path == "" {
-		path = defaultPath
-	}
+	path := cmp.Or(want.Path, defaultPath)
 	unit, after := host.UnitForPath(path, "swap"), []string{"package"}
 	for _, f := range s.Pool.GetFilesystems() {
 		if strings.HasPrefix(path, f.Path+"/") {
@@ -68,8 +66,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 
 // active returns the sizes of the active swap areas in bytes, by path (proc_swaps(5)).
 func active(h *host.Host) (map[string]int64, error) {
-	b, err := conffile.Read(h, "/proc/swaps", maxTable)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	b, err := conffile.ReadOptional(h, "/proc/swaps", maxTable)
+	if err != nil {
 		return nil, fmt.Errorf("cannot list the swap areas: %w", err)
 	}
 	list := make(map[string]int64)
@@ -178,14 +176,8 @@ func (s *swap) Apply(ctx context.Context) error {
 	} else if err := s.restrictMode(); err != nil {
 		return err
 	}
-	u, err := s.host.Units.Unit(ctx, s.unit)
-	if err != nil {
+	if err := systemdunit.Enable(ctx, s.host, s.unit); err != nil {
 		return err
-	}
-	if u.File != "enabled" {
-		if err := s.host.Units.Enable(ctx, s.unit); err != nil {
-			return err
-		}
 	}
 	used, err := active(s.host)
 	if err != nil {

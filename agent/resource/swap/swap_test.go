@@ -178,7 +178,7 @@ func TestNone(t *testing.T) {
 	// No longer asked for: the system's own swap comes back.
 	m.commands.Answer("swapon", "")
 	r = m.resource(nil)
-	if d := m.check(r); !strings.Contains(d, "wanted as they were") {
+	if d := m.check(r); !strings.Contains(d, "wanted restored") {
 		t.Errorf("left: %q", d)
 	}
 	if err := r.Apply(t.Context()); err != nil {

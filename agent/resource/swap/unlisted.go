@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io/fs"
 	"strings"
 	"time"
 
@@ -63,10 +62,7 @@ func (l *unlisted) table() ([]byte, error) {
 	if l.keepTable {
 		return nil, nil
 	}
-	now, err := conffile.Read(l.host, fstabPath, maxTable)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	now, err := conffile.ReadOptional(l.host, fstabPath, maxTable)
 	if err != nil || !bytes.Contains(now, []byte(mark)) {
 		return nil, err
 	}
@@ -93,10 +89,7 @@ func (l *unlisted) Apply(ctx context.Context) error {
 	if table == nil {
 		return errors.Join(err, e)
 	}
-	f, e := conffile.Edited(l.host, fstabPath, table)
-	if e == nil {
-		e = conffile.Apply(l.host, &f)
-	}
+	e = conffile.Rewrite(l.host, fstabPath, table)
 	if e == nil {
 		e = l.host.Units.DaemonReload(ctx)
 	}
@@ -114,8 +107,8 @@ func (l *unlisted) swapOn(ctx context.Context) error {
 
 // inFstab reports whether fstab has a swap entry for the file, even a disabled one. Such a file predates the agent and is kept.
 func (l *unlisted) inFstab(path string) (bool, error) {
-	table, err := conffile.Read(l.host, fstabPath, maxTable)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	table, err := conffile.ReadOptional(l.host, fstabPath, maxTable)
+	if err != nil {
 		return false, err
 	}
 	for line := range strings.Lines(string(table)) {

@@ -1,7 +1,6 @@
 package sysctl
 
 import (
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"maps"
@@ -9,41 +8,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// beforePath stores the original values of parameters, by file.
+// beforePath stores the original values of parameters, by file. If it is corrupt, unlisted values stay until the next boot.
 const beforePath = conffile.StateDir + "/sysctl.json"
 
 // before holds a parameter's original value and the one that the agent set.
 type before struct {
 	Was string `json:"was"`
 	Set string `json:"set"`
-}
-
-// readBefore returns what was noted. What cannot be read counts as nothing: such values stay until the next boot.
-func readBefore(h *host.Host) (map[string]before, error) {
-	b, err := conffile.Read(h, beforePath, maxMatches*maxValue)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	var noted map[string]before
-	if json.Unmarshal(b, &noted) != nil || noted == nil {
-		noted = make(map[string]before)
-	}
-	return noted, nil
-}
-
-func writeBefore(h *host.Host, noted map[string]before) error {
-	if len(noted) == 0 {
-		return conffile.Remove(h, beforePath)
-	}
-	b, err := json.Marshal(noted)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(h, &conffile.File{Path: beforePath, Content: append(b, '\n'), Mode: 0o600})
 }
 
 // restore resets unlisted parameters to their original values, unless a reboot or another program has changed them since.

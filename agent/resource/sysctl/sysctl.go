@@ -127,7 +127,8 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. It records the original values first. A failing parameter does not block the others.
 func (r *parameters) Apply(context.Context) error {
-	noted, err := readBefore(r.host)
+	noted := make(map[string]before)
+	err := conffile.LoadJSON(r.host, beforePath, maxMatches*maxValue, &noted)
 	if err != nil {
 		return err
 	}
@@ -155,7 +156,7 @@ func (r *parameters) Apply(context.Context) error {
 		return errors.Join(failed, err)
 	}
 	failed = errors.Join(failed, r.restore(noted, listed))
-	if err := writeBefore(r.host, noted); err != nil {
+	if err := conffile.SaveJSON(r.host, beforePath, noted); err != nil {
 		return errors.Join(failed, err)
 	}
 	// The file is the record of pending work, so it changes only after the removed settings were restored.

@@ -68,7 +68,7 @@ func readDevice(link rtnl.Link) (*device, error) {
 		return nil, fmt.Errorf("cannot ask WireGuard for %s: %w", link.Name, err)
 	}
 	for i := range d.peers {
-		slices.SortFunc(d.peers[i].allowed, comparePrefix)
+		slices.SortFunc(d.peers[i].allowed, netip.Prefix.Compare)
 	}
 	return d, nil
 }

@@ -322,7 +322,7 @@ func sameAsOthersSee() error {
 			a, _ := netip.AddrFromSlice(n.IP)
 			allowed = append(allowed, netip.PrefixFrom(a.Unmap(), bits))
 		}
-		slices.SortFunc(allowed, comparePrefix)
+		slices.SortFunc(allowed, netip.Prefix.Compare)
 		if i < 0 || !slices.Equal(allowed, ours.peers[i].allowed) || p.PersistentKeepaliveInterval != ours.peers[i].keepalive ||
 			p.Endpoint != nil && p.Endpoint.AddrPort().Port() != ours.peers[i].endpoint.Port() {
 			return fmt.Errorf("peers %+v, others see %+v", ours.peers, p)

@@ -1,6 +1,7 @@
 package vpn
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net/netip"
@@ -57,14 +58,8 @@ func plan(s *desired.State) (config, error) {
 		return config{}, errs.New(errs.Invalid, "cannot use address %q in range %s of the VPN", m.Address, cidr)
 	}
 	c := config{
-		address: netip.PrefixFrom(address, cidr.Bits()), port: int(m.Port), mtu: int(m.Mtu),
+		address: netip.PrefixFrom(address, cidr.Bits()), port: cmp.Or(int(m.Port), defaultPort), mtu: cmp.Or(int(m.Mtu), defaultMTU),
 		keepalive: m.BehindNat, forward: m.Gateway || m.Relay,
-	}
-	if c.port == 0 {
-		c.port = defaultPort
-	}
-	if c.mtu == 0 {
-		c.mtu = defaultMTU
 	}
 	if err := c.mesh(s, cidr); err != nil {
 		return config{}, err
@@ -123,9 +118,9 @@ func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 		}
 	}
 	for i := range c.peers {
-		slices.SortFunc(c.peers[i].allowed, comparePrefix)
+		slices.SortFunc(c.peers[i].allowed, netip.Prefix.Compare)
 	}
-	slices.SortFunc(c.routes, comparePrefix)
+	slices.SortFunc(c.routes, netip.Prefix.Compare)
 	return nil
 }
 
@@ -170,13 +165,6 @@ func (c *config) allow(p *peer, n *agentv1.VpnNode, cidr netip.Prefix, taken map
 		}
 	}
 	return nil
-}
-
-func comparePrefix(a, b netip.Prefix) int {
-	if d := a.Addr().Compare(b.Addr()); d != 0 {
-		return d
-	}
-	return a.Bits() - b.Bits()
 }
 
 // fingerprint identifies what can cut the machine off: the ranges that lead into the VPN.

@@ -3,6 +3,7 @@ package vpn
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -146,11 +147,7 @@ func (t *tunnel) checkDevice(link rtnl.Link) (deviceChange, string, error) {
 	if len(lines) == 0 {
 		return deviceChange{}, "", nil
 	}
-	diff := Link + ":"
-	for _, line := range lines {
-		diff += "\n" + line
-	}
-	return change, diff, nil
+	return change, Link + ":\n" + strings.Join(lines, "\n"), nil
 }
 
 // Apply implements converge.Resource. Routes are added after the peers, so that no traffic enters the interface before it works.

@@ -62,16 +62,16 @@ func (r *Reader) Load() (*DB, error) {
 	if r.last != nil && unchanged(&stats[0], &r.stats[0]) && unchanged(&stats[1], &r.stats[1]) {
 		return r.last, nil
 	}
-	passwd, err := read(r.host, "/etc/passwd")
+	passwd, err := conffile.ReadOptional(r.host, "/etc/passwd", maxFile)
 	if err != nil {
 		return nil, err
 	}
-	group, err := read(r.host, "/etc/group")
+	group, err := conffile.ReadOptional(r.host, "/etc/group", maxFile)
 	if err != nil {
 		return nil, err
 	}
 	// A change between stat and read is seen by the next Load, because the stats are the older ones.
-	r.last, r.stats = parse(passwd, group), stats
+	r.last, r.stats = parse(string(passwd), string(group)), stats
 	return r.last, nil
 }
 
@@ -113,14 +113,6 @@ func (r *Reader) stat() ([2]syscall.Stat_t, error) {
 // unchanged compares what changes with every write: the tools of shadow rename a new file into place.
 func unchanged(a, b *syscall.Stat_t) bool {
 	return a.Ino == b.Ino && a.Size == b.Size && a.Mtim == b.Mtim && a.Ctim == b.Ctim
-}
-
-func read(h *host.Host, name string) (string, error) {
-	b, err := conffile.Read(h, name, maxFile)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", err
-	}
-	return string(b), nil
 }
 
 // parse skips invalid lines. The first entry for a name wins, as in getpwnam(3).

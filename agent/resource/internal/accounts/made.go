@@ -1,9 +1,6 @@
 package accounts
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"sync"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -18,15 +15,9 @@ var making sync.Mutex
 
 // MadeGroups returns the GIDs of the groups that the agent created. A corrupt record counts as empty, so its groups are kept.
 func MadeGroups(h *host.Host) (map[string]int, error) {
-	b, err := conffile.Read(h, madePath, maxFile)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
 	made := make(map[string]int)
-	if json.Unmarshal(b, &made) != nil || made == nil {
-		made = make(map[string]int)
-	}
-	return made, nil
+	err := conffile.LoadJSON(h, madePath, maxFile, &made)
+	return made, err
 }
 
 // NoteGroup records whether the agent manages a group.
@@ -47,11 +38,7 @@ func (r *Reader) NoteGroup(name string, ours bool) error {
 			made[name] = g.GID
 		}
 	}
-	b, err := json.Marshal(made)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(r.host, &conffile.File{Path: madePath, Content: append(b, '\n'), Mode: 0o600})
+	return conffile.SaveJSON(r.host, madePath, made)
 }
 
 // Uses returns an account that belongs to the group, or "".
@@ -60,4 +47,14 @@ func (db *DB) Uses(g Group) string {
 		return g.Members[0]
 	}
 	return db.FirstOf(g.GID, "")
+}
+
+// FirstOf returns an account other than except whose primary group is gid, or "".
+func (db *DB) FirstOf(gid int, except string) string {
+	for name, u := range db.users {
+		if u.GID == gid && name != except {
+			return name
+		}
+	}
+	return ""
 }

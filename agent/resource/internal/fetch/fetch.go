@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"net/http"
 	"net/netip"
@@ -75,40 +76,40 @@ func Direct(u *url.URL, noProxy []string) bool {
 }
 
 // Bytes fetches at most max bytes whose hash is sum.
-func (c *Client) Bytes(ctx context.Context, urls []string, sum []byte, max int64) ([]byte, error) {
-	return tryEach(urls, func(u string) ([]byte, error) {
+func (c *Client) Bytes(ctx context.Context, urls []string, sum []byte, max int64) (content []byte, err error) {
+	receive := func(resp *http.Response) error {
+		if resp.StatusCode != http.StatusOK {
+			return status(resp)
+		}
 		var b bytes.Buffer
-		if err := c.transfer(ctx, u, 0, "", func(resp *http.Response) error {
-			if resp.StatusCode != http.StatusOK {
-				return status(resp)
-			}
-			return copyLimited(&b, resp.Body, max)
-		}); err != nil {
-			return nil, err
+		if err := copyLimited(&b, resp.Body, max); err != nil {
+			return err
 		}
 		if got := sha256.Sum256(b.Bytes()); !bytes.Equal(got[:], sum) {
-			return nil, mismatch(got[:], sum)
+			return mismatch(got[:], sum)
 		}
-		return b.Bytes(), nil
-	})
+		content = b.Bytes()
+		return nil
+	}
+	err = tryEach(urls, func(u string) error { return c.transfer(ctx, u, 0, "", receive) })
+	return content, err
 }
 
 // tryEach tries URLs in order until one succeeds. If none does, the error lists every failure.
-func tryEach[T any](urls []string, f func(string) (T, error)) (T, error) {
+func tryEach(urls []string, f func(string) error) error {
 	var failed []error
-	var zero T
 	kind := errs.Unavailable
 	for _, u := range urls {
-		got, err := f(u)
+		err := f(u)
 		if err == nil {
-			return got, nil
+			return nil
 		}
 		if errs.Is(err, errs.Denied) || errs.Is(err, errs.Exhausted) {
 			kind = errs.KindOf(err)
 		}
 		failed = append(failed, fmt.Errorf("%s: %w", Redacted(u), err))
 	}
-	return zero, errs.New(kind, "cannot fetch: %w", errors.Join(failed...))
+	return errs.New(kind, "cannot fetch: %w", errors.Join(failed...))
 }
 
 // Redacted is a URL without its password and its query, which may hold a signature.
@@ -193,15 +194,14 @@ func copyLimited(w io.Writer, r io.Reader, max int64) error {
 
 // File downloads at most max bytes with hash sum to a file below root, resuming after any existing content. After an error the content is
 // kept for the next attempt, unless its hash or size was wrong.
-func (c *Client) File(ctx context.Context, root *os.Root, name string, urls []string, sum []byte, max int64) error {
+func (c *Client) File(ctx context.Context, root *os.Root, name string, urls []string, h hash.Hash, sum []byte, max int64) error {
 	f, err := root.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	p := &part{client: c, root: root, name: name + validatorSuffix, file: f, sum: sum, max: max}
-	_, err = tryEach(urls, func(u string) (struct{}, error) { return struct{}{}, p.fetchFrom(ctx, u) })
-	if err != nil {
+	p := &part{client: c, root: root, name: name + validatorSuffix, file: f, hash: h, sum: sum, max: max}
+	if err := tryEach(urls, func(u string) error { return p.fetchFrom(ctx, u) }); err != nil {
 		return err
 	}
 	if err := root.Remove(p.name); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"net/http"
 	"os"
 	"strings"
 
-	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -21,7 +21,8 @@ type part struct {
 	root   *os.Root
 	name   string
 	file   *os.File
-	sum    desired.Digest
+	hash   hash.Hash
+	sum    []byte
 	max    int64
 }
 
@@ -114,11 +115,11 @@ func (p *part) verify() error {
 	if _, err := p.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	h := p.sum.NewHash()
-	if _, err := io.Copy(h, p.file); err != nil {
+	p.hash.Reset()
+	if _, err := io.Copy(p.hash, p.file); err != nil {
 		return err
 	}
-	if got := h.Sum(nil); !bytes.Equal(got, p.sum) {
+	if got := p.hash.Sum(nil); !bytes.Equal(got, p.sum) {
 		return mismatch(got, p.sum)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package netlink
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 
@@ -58,11 +59,7 @@ func Each(b []byte, f func(kind uint16, value []byte)) error {
 
 // Text returns an attribute's value as text without the final zero byte.
 func (a Attributes) Text(kind uint16) string {
-	b := a[kind]
-	for len(b) > 0 && b[len(b)-1] == 0 {
-		b = b[:len(b)-1]
-	}
-	return string(b)
+	return string(bytes.TrimRight(a[kind], "\x00"))
 }
 
 // Number returns an attribute's value as a number in the machine's byte order; 0 if there is none.

@@ -81,8 +81,8 @@ type Answer struct {
 // Asked returns the result of apt's last update.
 func Asked(h *host.Host) (Answer, error) {
 	var a Answer
-	content, err := conffile.Read(h, answerPath, maxAnswer)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	content, err := conffile.ReadOptional(h, answerPath, maxAnswer)
+	if err != nil {
 		return a, err
 	}
 	a.Refusal = string(content)

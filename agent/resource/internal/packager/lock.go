@@ -38,22 +38,19 @@ func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	for tick := time.NewTicker(lockEvery); ; {
+	for {
 		want := syscall.Flock_t{Type: syscall.F_WRLCK, Whence: io.SeekStart}
 		err := syscall.FcntlFlock(file.Fd(), syscall.F_SETLK, &want)
 		if err == nil {
-			tick.Stop()
 			return file.Close, nil
 		}
 		if err != syscall.EAGAIN && err != syscall.EACCES && err != syscall.EINTR {
-			tick.Stop()
 			file.Close()
 			return nil, fmt.Errorf("cannot lock the package manager: %w", err)
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(lockEvery):
 		case <-ctx.Done():
-			tick.Stop()
 			by := holder(h, file, name)
 			file.Close()
 			return nil, errs.New(errs.Unavailable, "cannot lock the package manager within %s: %s", within, by).WithHint("the agent retries; wait for that program, or stop it")

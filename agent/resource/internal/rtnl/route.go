@@ -1,7 +1,6 @@
 package rtnl
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net/netip"
 
@@ -101,7 +100,7 @@ func (r Route) body() []byte {
 	if r.Via.IsValid() {
 		b = append(b, netlink.Attribute(unix.RTA_GATEWAY, r.Via.AsSlice())...)
 	}
-	b = append(b, netlink.Attribute(unix.RTA_OIF, binary.NativeEndian.AppendUint32(nil, uint32(r.Link)))...)
+	b = append(b, netlink.Uint32(unix.RTA_OIF, uint32(r.Link))...)
 	if m := r.metric(); m > 0 {
 		b = append(b, netlink.Uint32(unix.RTA_PRIORITY, m)...)
 	}

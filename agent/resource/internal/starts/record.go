@@ -3,7 +3,6 @@ package starts
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -51,26 +50,11 @@ func (r *Record) load() (err error) {
 
 // read loads stored hashes. A corrupt file counts as empty, so the units restart once.
 func read(h *host.Host, path string) (contents, error) {
-	content, err := conffile.Read(h, path, maxStarts)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	units := make(contents)
+	if err := conffile.LoadJSON(h, path, maxStarts, &units); err != nil {
 		return nil, fmt.Errorf("cannot read what units were started with: %w", err)
 	}
-	var units contents
-	if json.Unmarshal(content, &units) != nil || units == nil {
-		units = make(contents)
-	}
 	return units, nil
-}
-
-func write(h *host.Host, path string, units contents) error {
-	if len(units) == 0 {
-		return conffile.Remove(h, path)
-	}
-	content, err := json.Marshal(units)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(h, &conffile.File{Path: path, Content: append(content, '\n'), Mode: 0o600})
 }
 
 // Changed returns the files whose hash in now differs from the one that the unit was started with. A file that is no longer in now counts
@@ -124,7 +108,7 @@ func (r *Record) Forget(unit string) error {
 		return nil
 	}
 	delete(r.units, unit)
-	return write(r.host, startsPath, r.units)
+	return conffile.SaveJSON(r.host, startsPath, r.units)
 }
 
 // Put records the hashes that a unit was started with, which completes any pending change.
@@ -136,7 +120,7 @@ func (r *Record) Put(unit string, files map[string]string) error {
 	}
 	if was, ok := r.units[unit]; !ok || !maps.Equal(was, files) {
 		r.units[unit] = files
-		if err := write(r.host, startsPath, r.units); err != nil {
+		if err := conffile.SaveJSON(r.host, startsPath, r.units); err != nil {
 			return fmt.Errorf("cannot record what %s was started with: %w", unit, err)
 		}
 	}
@@ -145,7 +129,7 @@ func (r *Record) Put(unit string, files map[string]string) error {
 		return err
 	}
 	delete(begun, unit)
-	return write(r.host, begunPath, begun)
+	return conffile.SaveJSON(r.host, begunPath, begun)
 }
 
 // Begun reports whether some of the unit's files were rewritten and its restart is still pending.
@@ -197,7 +181,7 @@ func (r *Record) recordPendingWrite(units []string, path, sum string) error {
 	if begun == nil {
 		return nil
 	}
-	return write(r.host, begunPath, begun)
+	return conffile.SaveJSON(r.host, begunPath, begun)
 }
 
 // Hash returns the hash of each file's content.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,15 +25,7 @@ var installed = []string{"/usr/", "/lib", "/bin/", "/sbin/", "/opt/"}
 // Replaced returns a file that a process runs and that was since replaced or removed, or "".
 func Replaced(h *host.Host, pid int) (string, error) {
 	return findMappedCode(h, pid, func(path string, gone bool) bool {
-		if !gone {
-			return false
-		}
-		for _, dir := range installed {
-			if strings.HasPrefix(path, dir) {
-				return true
-			}
-		}
-		return false
+		return gone && slices.ContainsFunc(installed, func(dir string) bool { return strings.HasPrefix(path, dir) })
 	})
 }
 

@@ -1,4 +1,4 @@
-// Package systemdunit finds and removes the unit files that the agent wrote.
+// Package systemdunit enables, finds and removes the units that the agent wrote.
 package systemdunit
 
 import (
@@ -36,10 +36,7 @@ func Begins(h *host.Host, path, head string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	b, err := conffile.Read(h, path, maxUnit)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
+	b, err := conffile.ReadOptional(h, path, maxUnit)
 	return bytes.HasPrefix(b, []byte(head)), err
 }
 
@@ -81,6 +78,14 @@ func definedOnlyByAgent(h *host.Host, name string) bool {
 		vendor = vendor || conffile.Exists(h, dir+name)
 	}
 	return !vendor && !host.IsTemplate(name)
+}
+
+// Enable enables a unit unless it already is.
+func Enable(ctx context.Context, h *host.Host, name string) error {
+	if u, err := h.Units.Unit(ctx, name); err != nil || u.File == "enabled" {
+		return err
+	}
+	return h.Units.Enable(ctx, name)
 }
 
 // Disable stops and disables a unit.
