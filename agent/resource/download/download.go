@@ -32,7 +32,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	client, err := fetch.New(s.Machine)
 	db, pool := accounts.NewReader(h), starts.Of(s, h)
 	for _, d := range s.Pool.GetDownloads() {
-		list = append(list, &download{host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits})
+		list = append(list, &download{
+			host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits,
+			nested: nestedIn(d.Path, s.Pool), services: s.Pool.GetServices(),
+		})
 	}
 	return append(list, unlistedDownloads(h, s.Pool, pool)...)
 }
@@ -41,6 +44,8 @@ type download struct {
 	host     *host.Host
 	accounts *accounts.Reader
 	want     *agentv1.Download
+	nested   nestedPaths
+	services []*agentv1.Service
 	// pool has the services that may run code from it.
 	pool   *starts.Pool
 	client *fetch.Client
@@ -189,6 +194,9 @@ func (d *download) Apply(ctx context.Context) error {
 		return err
 	}
 	defer dir.Close()
+	if err := d.checkReplaceable(dir, base); err != nil {
+		return err
+	}
 	part := fmt.Sprintf(".%s.%x.part", base, d.digest()[:6])
 	if err := clean(dir, base, part); err != nil {
 		return err

@@ -102,3 +102,51 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 		}
 	}
 }
+
+// nested returns a download of an archive to /opt/app, in a pool that has other things too.
+func nested(t *testing.T, h *host.Host, pool *agentv1.PoolComponent, members ...member) *download {
+	archive := tarOf(t, members...)
+	s := newSite(t, map[string][]byte{"/a": archive})
+	pool.Downloads = []*agentv1.Download{{Path: "/opt/app", Urls: []string{s.URL + "/a"}, Sha256: sum(archive), Extract: true, Strip: 1}}
+	newDownload(t, h, pool.Downloads[0]) // creates the owner
+	return New(&desired.State{Pool: pool}, h)[0].(*download)
+}
+
+func TestListedFilesInAnArchiveAreNotDrift(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	pool := &agentv1.PoolComponent{Files: []*agentv1.File{
+		{Path: "/opt/app/lib/a"}, {Path: "/opt/app/etc/new/conf"}, {Path: "/opt/app/logs"},
+	}}
+	d := nested(t, &h, pool, honest[:3]...)
+	settle(t, d)
+	for _, name := range []string{"lib/a", "etc/new/conf", "logs/today", "etc/stray", "bin/run"} {
+		hosttest.Write(t, h, "/opt/app/"+name, "written")
+	}
+	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "bin/run: changed\netc/stray: not from the archive" {
+		t.Errorf("%q, %v", diff.Text, err)
+	}
+}
+
+func TestDataInAnArchiveIsKept(t *testing.T) {
+	const mount = "40 1 254:16 / /opt/app/my\\040data rw - ext4 /dev/vdb rw\n"
+	for name, c := range map[string]struct {
+		pool   *agentv1.PoolComponent
+		mounts string
+	}{
+		"mounted":     {&agentv1.PoolComponent{}, mount},
+		"initialized": {&agentv1.PoolComponent{Services: []*agentv1.Service{{Initialize: &agentv1.Initializer{Creates: "/opt/app/my data"}}}}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, _, _ := hosttest.New(t)
+			settle(t, nested(t, &h, c.pool, honest...))
+			hosttest.Write(t, h, "/proc/1/mountinfo", c.mounts)
+			hosttest.Write(t, h, "/opt/app/my data/db", "rows")
+			if err := nested(t, &h, c.pool, honest[:3]...).Apply(t.Context()); !errs.Is(err, errs.Conflict) {
+				t.Errorf("a new archive: %v", err)
+			}
+			if _, err := h.ReadFile("/opt/app/my data/db"); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

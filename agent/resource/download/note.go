@@ -2,6 +2,7 @@ package download
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -80,7 +81,7 @@ func (d *download) readNote() (*note, error) {
 }
 
 func (d *download) writeNote(dir *os.Root, base string) error {
-	entries, err := list(dir, base)
+	entries, err := list(dir, base, nil)
 	if err != nil {
 		return err
 	}
@@ -105,11 +106,18 @@ func (d *download) save(n *note) error {
 }
 
 // list walks a file or a tree, without content, in order of names.
-func list(dir *os.Root, base string) ([]entry, error) {
+func list(dir *os.Root, base string, skip nestedPaths) ([]entry, error) {
 	var entries []entry
 	err := fs.WalkDir(dir.FS(), base, func(name string, de fs.DirEntry, err error) error {
 		if err != nil {
 			return err
+		}
+		rel := cmp.Or(strings.TrimPrefix(strings.TrimPrefix(name, base), "/"), ".")
+		if skip.cover(rel) {
+			if de.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
 		}
 		info, err := de.Info()
 		if err != nil {
@@ -118,10 +126,6 @@ func list(dir *os.Root, base string) ([]entry, error) {
 		st, ok := info.Sys().(*syscall.Stat_t)
 		if !ok {
 			return fmt.Errorf("%s has no inode", name)
-		}
-		rel := strings.TrimPrefix(strings.TrimPrefix(name, base), "/")
-		if rel == "" {
-			rel = "."
 		}
 		e := entry{Name: rel, Mode: st.Mode, UID: st.Uid, GID: st.Gid}
 		if info.Mode().IsRegular() {
@@ -164,7 +168,7 @@ func hashOf(dir *os.Root, name string, h hash.Hash) (string, error) {
 
 // compareContent compares the installed files with the note, or a single file with the desired digest.
 func (d *download) compareContent(dir *os.Root, base string, n *note, own host.Owner) (string, error) {
-	entries, err := list(dir, base)
+	entries, err := list(dir, base, d.nested)
 	if err != nil {
 		return "", err
 	}
@@ -193,7 +197,7 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 			}
 		}
 	} else if len(lines) == 0 {
-		differ, err := diffTree(dir, base, n.Entries, entries, full)
+		differ, err := d.diffTree(dir, base, n.Entries, entries, full)
 		if err != nil {
 			return "", err
 		}
@@ -206,10 +210,12 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 }
 
 // diffTree describes how a tree differs from its recorded entries. With full, it also hashes the files.
-func diffTree(dir *os.Root, base string, was, is []entry, full bool) ([]string, error) {
+func (d *download) diffTree(dir *os.Root, base string, was, is []entry, full bool) ([]string, error) {
 	then := make(map[string]entry, len(was))
 	for _, e := range was {
-		then[e.Name] = e
+		if !d.nested.cover(e.Name) {
+			then[e.Name] = e
+		}
 	}
 	var lines []string
 	for _, e := range is {
@@ -223,6 +229,7 @@ func diffTree(dir *os.Root, base string, was, is []entry, full bool) ([]string, 
 			e.Sum = old.Sum
 		}
 		switch {
+		case !known && d.nested.need(e.Name):
 		case !known:
 			lines = append(lines, e.Name+": not from the archive")
 		case e != old:

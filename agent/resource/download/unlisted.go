@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
@@ -111,15 +110,19 @@ func (g *unlisted) addedFile() (string, error) {
 		return "", err
 	}
 	defer dir.Close()
-	now, err := list(dir, base)
+	now, err := list(dir, base, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
 	if err != nil {
 		return "", fmt.Errorf("cannot look into %s: %w", g.note.Path, err)
 	}
+	unpacked := make(map[string]bool)
+	for _, e := range g.note.Entries {
+		unpacked[e.Name] = true
+	}
 	for _, e := range now {
-		if !slices.ContainsFunc(g.note.Entries, func(had entry) bool { return had.Name == e.Name }) {
+		if !unpacked[e.Name] {
 			return e.Name, nil
 		}
 	}

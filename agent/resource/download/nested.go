@@ -1,0 +1,73 @@
+package download
+
+import (
+	"bytes"
+	"errors"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+)
+
+const maxMountinfo = 16 << 20
+
+// nestedPaths are the paths inside an unpacked directory that the manifest lists separately, relative to that directory. They and
+// their contents are not compared with the archive.
+type nestedPaths []string
+
+func nestedIn(dir string, pool *agentv1.PoolComponent) (paths nestedPaths) {
+	add := func(name string) {
+		if rel, ok := strings.CutPrefix(name, dir+"/"); ok {
+			paths = append(paths, rel)
+		}
+	}
+	for _, f := range pool.GetFiles() {
+		add(f.Path)
+	}
+	for _, d := range pool.GetDownloads() {
+		add(d.Path)
+	}
+	for _, f := range pool.GetFilesystems() {
+		add(f.Path)
+	}
+	for _, s := range pool.GetServices() {
+		add(s.Initialize.GetCreates())
+	}
+	return paths
+}
+
+// cover reports whether name is one of the paths or is inside one.
+func (paths nestedPaths) cover(name string) bool {
+	return slices.ContainsFunc(paths, func(p string) bool { return name == p || strings.HasPrefix(name, p+"/") })
+}
+
+// need reports whether one of the paths is inside dir.
+func (paths nestedPaths) need(dir string) bool {
+	return slices.ContainsFunc(paths, func(p string) bool { return strings.HasPrefix(p, dir+"/") })
+}
+
+// checkReplaceable returns an error if replacing the directory would delete a service's data or the contents of a mounted file system.
+func (d *download) checkReplaceable(dir *os.Root, base string) error {
+	for _, s := range d.services {
+		rel, ok := strings.CutPrefix(s.Initialize.GetCreates(), d.want.Path+"/")
+		if !ok {
+			continue
+		}
+		if entries, err := fs.ReadDir(dir.FS(), path.Join(base, rel)); len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return errs.New(errs.Conflict, "cannot replace %s: it holds the data of %s", d.want.Path, s.Name).
+				WithHint("move %s elsewhere and update initialize.creates", s.Initialize.Creates)
+		}
+	}
+	// Mount points follow a space, with special characters escaped in octal (proc_pid_mountinfo(5)).
+	prefix := " " + strings.ReplaceAll(strings.ReplaceAll(d.host.Resolve(d.want.Path), `\`, `\134`), " ", `\040`) + "/"
+	mounts, err := conffile.ReadOptional(d.host, "/proc/1/mountinfo", maxMountinfo)
+	if err == nil && bytes.Contains(mounts, []byte(prefix)) {
+		return errs.New(errs.Conflict, "cannot replace %s: it contains a mount, whose data would be deleted", d.want.Path).
+			WithHint("move the mount out of the directory; findmnt on the machine lists it")
+	}
+	return err
+}
