@@ -30,10 +30,11 @@ func newDaemons(s *desired.State, h *host.Host) *daemons {
 
 // unitName adds the .service suffix, which maintainer scripts may omit.
 func unitName(name string) string {
-	if path.Ext(name) == "" {
-		return name + ".service"
+	switch path.Ext(name) {
+	case ".service", ".socket", ".timer", ".target", ".path", ".mount", ".automount", ".swap", ".slice":
+		return name
 	}
-	return name
+	return name + ".service"
 }
 
 // Name implements converge.Resource.

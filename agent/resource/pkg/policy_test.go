@@ -83,18 +83,18 @@ func TestPolicy(t *testing.T) {
 // TestDaemons shows that what packages brought runs in the end, except where the pool or an administrator has decided on it.
 func TestDaemons(t *testing.T) {
 	h, _, units := hosttest.New(t)
-	for name, file := range map[string]string{"web.service": "enabled", "old": "generated", "off.service": "disabled", "own.service": "enabled", "part.service": "static"} {
+	for name, file := range map[string]string{"web.service": "enabled", "old8.2": "generated", "off.service": "disabled", "own.service": "enabled", "part.service": "static"} {
 		units.Set(unitName(name), host.Unit{Load: "loaded", Active: "inactive", File: file})
 		hosttest.Write(t, h, deniedDir+"/"+name, "")
 	}
 	d := newDaemons(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "own"}}}}, &h)
-	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "installed, and not started yet: off.service, old, part.service, web.service" {
+	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "installed, and not started yet: off.service, old8.2, part.service, web.service" {
 		t.Errorf("%q, %v", diff.Text, err)
 	}
 	if err := d.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"web.service": "active", "old.service": "active", "off.service": "inactive", "own.service": "inactive", "part.service": "inactive"} {
+	for name, want := range map[string]string{"web.service": "active", "old8.2.service": "active", "off.service": "inactive", "own.service": "inactive", "part.service": "inactive"} {
 		if u, err := h.Units.Unit(t.Context(), name); err != nil || u.Active != want {
 			t.Errorf("%s is %s, %v", name, u.Active, err)
 		}

@@ -47,15 +47,15 @@ func TestAOneshotRunsOnceForEachContent(t *testing.T) {
 
 func TestWhatATimerStartsIsNotInterrupted(t *testing.T) {
 	h, _, u := hosttest.New(t)
-	u.Set("backup.service", host.Unit{Load: "loaded", Active: "active", File: "static"})
+	u.Set("backup.daily.service", host.Unit{Load: "loaded", Active: "active", File: "static"})
 	list := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{
-		{Name: "backup.timer", Running: true, Enabled: true}, {Name: "backup.service"},
+		{Name: "backup.daily.timer", Running: true, Enabled: true}, {Name: "backup.daily.service"},
 	}}}, &h)
 	if d, err := list[2].Check(t.Context()); err != nil || !d.Empty() {
 		t.Errorf("the service: %q, %v", d.Text, err)
 	}
 	// The timer needs the service's unit.
-	if ordered, ok := list[1].(converge.Ordered); !ok || !slices.Contains(ordered.After(), "service/backup.service") {
+	if ordered, ok := list[1].(converge.Ordered); !ok || !slices.Contains(ordered.After(), "service/backup.daily.service") {
 		t.Error("the timer does not wait for its service")
 	}
 }

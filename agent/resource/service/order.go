@@ -1,6 +1,6 @@
 package service
 
-import "strings"
+import ()
 
 // prerequisites are the kinds of resources that are in place before a service is initialized or started.
 func prerequisites() []string {
@@ -14,7 +14,7 @@ func prerequisites() []string {
 func (s *service) After() []string {
 	after := append(prerequisites(), s.startup...)
 	// systemd starts no timer or path whose service is missing, and no socket whose service is already running.
-	switch base, ending, _ := strings.Cut(s.want.Name, "."); ending {
+	switch base, ending := splitName(s.want.Name); ending {
 	case "timer", "path":
 		after = append(after, "service/"+base+".service")
 	case "service":

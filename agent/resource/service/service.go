@@ -33,7 +33,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	gone := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
 	list, others := []converge.Resource{gone}, &peers{unlisted: gone}
 	for _, want := range s.Pool.GetServices() {
-		if base, ending, _ := strings.Cut(want.Name, "."); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
+		if base, ending := splitName(want.Name); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
 			triggered[base+".service"] = true
 		}
 	}
