@@ -28,18 +28,33 @@ const (
 )
 
 // addStartup returns the resources that precede the service's first start, and orders the service after them.
-func (s *service) addStartup(state *desired.State) (list []converge.Resource) {
+func (s *service) addStartup(state *desired.State) []converge.Resource {
 	if !s.want.Running {
 		return nil
 	}
-	add := func(r converge.Resource) { list, s.startup = append(list, r), append(s.startup, r.Name()) }
 	for i, want := range s.want.WaitFor {
-		add(&dependency{of: s, state: state, want: want, index: i})
+		s.startup = append(s.startup, &dependency{of: s, state: state, want: want, index: i})
 	}
 	if want := s.want.Initialize; want != nil && (want.PerMachine || predecessor(state) == nil) {
-		add(&initializer{of: s, want: want, servers: state.Initializations, after: append(prerequisites(), s.startup...)})
+		s.startup = append(s.startup, &initializer{of: s, want: want, servers: state.Initializations, after: s.appendStartup(prerequisites())})
 	}
-	return list
+	return s.startup
+}
+
+// appendStartup appends the names of the startup resources.
+func (s *service) appendStartup(names []string) []string {
+	for _, r := range s.startup {
+		names = append(names, r.Name())
+	}
+	return names
+}
+
+// startupPending reports whether the service is still waiting for a port or for its data.
+func (s *service) startupPending(ctx context.Context) bool {
+	return slices.ContainsFunc(s.startup, func(r converge.Resource) bool {
+		diff, err := r.Check(ctx)
+		return err != nil || !diff.Empty()
+	})
 }
 
 // initializer creates a service's data. It never runs its command on existing data, and never deletes any.

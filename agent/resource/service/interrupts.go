@@ -32,10 +32,10 @@ type peers struct {
 	services []*service
 }
 
-// writeMissing writes the units that do not exist yet, and reports whether there were any.
+// writeMissing writes the units that do not exist yet and may start, and reports whether there were any.
 func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 	for _, other := range p.services {
-		if other.want.Content == nil || conffile.Exists(other.host, contentPath(other.want.Name)) {
+		if other.want.Content == nil || conffile.Exists(other.host, contentPath(other.want.Name)) || other.startupPending(ctx) {
 			continue
 		}
 		u, err := other.host.Units.Unit(ctx, other.want.Name)

@@ -75,8 +75,8 @@ type service struct {
 	listed map[string]bool
 	// units holds the manifest's entries for the unit and its template.
 	units []*agentv1.Service
-	// startup names the resources that precede the first start.
-	startup []string
+	// startup holds the resources that precede the first start.
+	startup []converge.Resource
 }
 
 // Name implements converge.Resource.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -115,5 +116,33 @@ func TestWaitFor(t *testing.T) {
 				t.Errorf("%q, %v", diff.Text, err)
 			}
 		})
+	}
+}
+
+func TestNoOtherUnitBypassesInitialization(t *testing.T) {
+	h, _, units := hosttest.New(t)
+	units.Set("web.service", host.Unit{Load: "loaded", Active: "inactive"})
+	units.Fail("start web.service", errors.New("unit db.service not found"))
+	list := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{
+		{Name: "web.service", Running: true},
+		{Name: "db.socket", Running: true},
+		{Name: "db.service", Running: true, Content: new("[Service]\n"),
+			Initialize: &agentv1.Initializer{Command: []string{"format"}, Creates: "/data", PerMachine: true}},
+	}}}, &h)
+	web, socket, initialize := list[1], list[2], list[4]
+	if !slices.Contains(socket.(converge.Ordered).After(), initialize.Name()) {
+		t.Error("the socket can activate the service before its data exists")
+	}
+	writesUnit := func() bool {
+		_ = web.Apply(t.Context()) // scripted to fail
+		_, err := h.ReadFile("/etc/systemd/system/db.service")
+		return err == nil
+	}
+	if writesUnit() {
+		t.Error("the unit was written before its data exists")
+	}
+	hosttest.Write(t, h, "/data/id", "")
+	if err := initialize.Apply(t.Context()); err != nil || !writesUnit() {
+		t.Errorf("the unit was not written afterwards: %v", err)
 	}
 }
