@@ -45,7 +45,13 @@ func (d *dnf) writeHolds(path string, hold, release []string) error {
 	}
 	held = slices.DeleteFunc(append(held, hold...), func(name string) bool { return slices.Contains(release, name) })
 	slices.Sort(held)
-	return conffile.Apply(d.host, &conffile.File{Path: path, Content: []byte(withHolds(string(content), slices.Compact(held)))})
+	// Keep the mode, also for a copy: dnf.conf may contain passwords.
+	f, err := conffile.Edited(d.host, dnfConf, []byte(withHolds(string(content), slices.Compact(held))))
+	if err != nil {
+		return err
+	}
+	f.Path = path
+	return conffile.Apply(d.host, &f)
 }
 
 // withHolds puts the agent's excludepkgs at the top of [main]. Only the last such line counts, so existing exclusions are merged into it

@@ -363,3 +363,14 @@ func BenchmarkCheck(b *testing.B) {
 		}
 	})
 }
+
+func TestHoldsKeepDnfConfPrivate(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, dnfConf, "[main]\nproxy_password=hunter2\n")
+	if err := errors.Join(os.Chmod(h.Root+dnfConf, 0o600), (&dnf{host: &h}).setHolds(t.Context(), []string{"vim"}, nil)); err != nil {
+		t.Fatal(err)
+	}
+	if st, err := h.StatPlain(dnfConf); err != nil || st.Mode&0o777 != 0o600 {
+		t.Errorf("mode %o, %v", st.Mode, err)
+	}
+}

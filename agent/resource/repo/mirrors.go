@@ -38,11 +38,6 @@ type mirrors struct {
 	prefixes map[string]string
 }
 
-// edit is a pending change to a file.
-type edit struct {
-	path, before, after string
-}
-
 // Name implements converge.Resource.
 func (m *mirrors) Name() string { return "proxy/mirrors" }
 
@@ -56,7 +51,11 @@ func (m *mirrors) Check(context.Context) (converge.Diff, error) {
 	edits, _, err := m.plan()
 	var diffs []string
 	for _, e := range edits {
-		diffs = append(diffs, textdiff.Contents(e.path, []byte(e.before), []byte(e.after), false))
+		diff, err := conffile.Check(m.host, &e, &conffile.Seen{})
+		if err != nil {
+			return converge.Diff{}, err
+		}
+		diffs = append(diffs, diff)
 	}
 	return converge.Diff{Text: textdiff.Join(diffs...)}, err
 }
@@ -64,18 +63,9 @@ func (m *mirrors) Check(context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource. It saves the originals first. It changes nothing if apt would reject the result, as when two
 // archives with different keys share a mirror.
 func (m *mirrors) Apply(ctx context.Context) error {
-	edits, keep, err := m.plan()
+	files, keep, err := m.plan()
 	if err != nil {
 		return err
-	}
-	var files []file
-	for _, e := range edits {
-		// Keep the mode, because sources may contain passwords.
-		f, err := conffile.Edited(m.host, e.path, []byte(e.after))
-		if err != nil {
-			return err
-		}
-		files = append(files, f)
 	}
 	if err := testTogether(ctx, m.host, m.layout, files); err != nil {
 		return errs.New(errs.KindOf(err), "the system's sources stay as they were, without the network's package mirrors: %w", err).WithHint("%s", errs.HintOf(err))
@@ -97,7 +87,7 @@ func (m *mirrors) Apply(ctx context.Context) error {
 }
 
 // plan returns the required edits and the originals to save.
-func (m *mirrors) plan() ([]edit, map[string]saved, error) {
+func (m *mirrors) plan() ([]file, map[string]saved, error) {
 	was, err := m.saved()
 	if err != nil || len(was) == 0 && len(m.prefixes) == 0 {
 		return nil, nil, err
@@ -106,7 +96,7 @@ func (m *mirrors) plan() ([]edit, map[string]saved, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	var edits []edit
+	var edits []file
 	keep := make(map[string]saved)
 	for _, path := range paths {
 		content, err := conffile.Read(m.host, path, maxFile)
@@ -129,7 +119,12 @@ func (m *mirrors) plan() ([]edit, map[string]saved, error) {
 			keep[path] = saved{original, digest(want)}
 		}
 		if want != is {
-			edits = append(edits, edit{path, is, want})
+			// Keep the mode, because sources may contain passwords.
+			f, err := conffile.Edited(m.host, path, []byte(want))
+			if err != nil {
+				return nil, nil, err
+			}
+			edits = append(edits, f)
 		}
 	}
 	return edits, keep, nil

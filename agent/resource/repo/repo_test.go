@@ -311,3 +311,15 @@ func TestMirrors(t *testing.T) {
 		}
 	}
 }
+
+func TestMirrorDiffHidesPrivateSources(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/etc/apt/sources.list.d/a.sources", "URIs: http://a.example/d https://me:hunter2@b.example/d\n")
+	if err := os.Chmod(h.Root+"/etc/apt/sources.list.d/a.sources", 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := &desired.State{Machine: &agentv1.MachineComponent{PackageMirrors: map[string]string{"http://a.example": "http://m.example"}}}
+	if d, err := repo.New(s, &h)[1].Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "hunter2") {
+		t.Errorf("%q, %v", d.Text, err)
+	}
+}
