@@ -107,11 +107,8 @@ func (d *dnf) transact(ctx context.Context, c *change) error {
 	if len(c.remove) == 0 || err != nil && !errs.Is(err, errs.Conflict) {
 		return err
 	}
-	remove := func() error {
-		return d.run(ctx, "remove packages", d.argsWith(conf, append([]string{"remove"}, c.remove...)...))
-	}
 	if err == nil {
-		return remove()
+		return d.remove(ctx, conf, c)
 	}
 	in, err := d.packages(ctx)
 	if err != nil {
@@ -121,13 +118,28 @@ func (d *dnf) transact(ctx context.Context, c *change) error {
 	for _, name := range c.remove {
 		back = append(back, target{name: name, version: in.versions[name]})
 	}
-	if err := remove(); err != nil {
+	if err := d.remove(ctx, conf, c); err != nil {
 		return err
 	}
 	if err := d.install(ctx, conf, c.install); err != nil {
 		return errors.Join(err, d.install(ctx, conf, back))
 	}
 	return nil
+}
+
+// remove removes packages, unless a wanted one depends on them. Like apt-get, it keeps their dependencies, which may be wanted too.
+func (d *dnf) remove(ctx context.Context, conf string, c *change) error {
+	var wanted []string
+	for _, t := range slices.Concat(c.keep, c.install) {
+		wanted = append(wanted, t.name)
+	}
+	args := d.argsWith(conf, append([]string{"--setopt=clean_requirements_on_remove=False", "remove"}, c.remove...)...)
+	// This needs a dry run, because in dnf 4 the option replaces the system's own protected packages. Declining counts as errs.Internal.
+	dryRun := append([]string{"--assumeno", "--setopt=protected_packages=" + strings.Join(wanted, ",")}, args...)
+	if err := d.run(ctx, "remove packages", slices.DeleteFunc(dryRun, func(arg string) bool { return arg == "-y" })); err != nil && !errs.Is(err, errs.Internal) {
+		return err
+	}
+	return d.run(ctx, "remove packages", args)
 }
 
 func (d *dnf) install(ctx context.Context, conf string, targets []target) error {

@@ -196,3 +196,18 @@ func TestDnfRefusesOtherKey(t *testing.T) {
 		t.Error("it was installed")
 	}
 }
+
+func TestDnfKeepsWantedDependents(t *testing.T) {
+	a := newArchive(t)
+	a.build([2]string{"lib", "1.0"})
+	a.spec = strings.Replace(spec, "%%description", "Requires: lib\n%%description", 1)
+	a.build([2]string{"app", "1.0"})
+	h := a.root(a.key)
+	apply(t, h, fedora(&agentv1.Package{Name: "app"}))
+	if err := New(fedora(&agentv1.Package{Name: "app"}, &agentv1.Package{Name: "lib", Absent: true}), h)[0].Apply(t.Context()); !errs.Is(err, errs.Conflict) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	if _, err := os.Stat(h.Root + "/opt/app"); err != nil {
+		t.Error(err)
+	}
+}

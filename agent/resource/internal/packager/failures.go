@@ -58,6 +58,7 @@ var failures = []struct {
 	{"Cannot download", errs.Unavailable, "an archive cannot be reached", "the agent retries"},
 	{"Failed to obtain the transaction lock", errs.Unavailable, "another program holds the package manager's lock", "the agent retries"},
 	{"remove is disabled", errs.Conflict, "other packages would have to be removed", "for details, run: apt-get install -s PACKAGE"},
+	{"protected packages", errs.Conflict, "a wanted or protected package would be removed too", "remove absent from the package, or mark its dependents absent too"},
 	{"conflicting requests", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: dnf install --assumeno PACKAGE"},
 	{"held broken packages", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: apt-get install -s PACKAGE"},
 	{"unmet dependencies", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: apt-get install -s PACKAGE"},
