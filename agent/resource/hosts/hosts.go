@@ -128,6 +128,9 @@ func (r *table) want() (*conffile.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(now) > maxHosts {
+		return nil, errs.New(errs.Exhausted, "cannot edit %s: it is larger than 1 MiB", hostsPath).WithHint("shorten it, or move its entries to DNS")
+	}
 	return &conffile.File{Path: hostsPath, Content: render(string(now), r.address, r.fqdn, r.name), Keep: true}, nil
 }
 

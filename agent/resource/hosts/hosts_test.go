@@ -82,3 +82,15 @@ func TestNoAddressYet(t *testing.T) {
 		t.Error("a hosts file without the own address is no state to be in")
 	}
 }
+
+func TestLargeFileIsNotTruncated(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	large := head + strings.Repeat("0.0.0.0 ads.example\n", maxHosts/10)
+	hosttest.Write(t, h, hostsPath, large)
+	if err := (&table{host: &h, name: "zk-1", address: "10.0.0.7"}).Apply(t.Context()); err == nil {
+		t.Error("no error")
+	}
+	if now, err := h.ReadFile(hostsPath); err != nil || string(now) != large {
+		t.Errorf("%d of %d bytes are left: %v", len(now), len(large), err)
+	}
+}
