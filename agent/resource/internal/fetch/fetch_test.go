@@ -166,3 +166,24 @@ func TestWays(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyTheHeaderIsLimited(t *testing.T) {
+	large := strings.Repeat("x", 2<<20)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/header" {
+			w.Header().Set("Padding", large)
+		}
+		io.WriteString(w, large)
+	}))
+	defer s.Close()
+	c, err := New(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256([]byte(large))
+	for path, fails := range map[string]bool{"/header": true, "/body": false} {
+		if _, err := c.Bytes(t.Context(), []string{s.URL + path}, sum[:], 4<<20); (err != nil) != fails {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}

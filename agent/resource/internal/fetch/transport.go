@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,6 +20,7 @@ import (
 
 const (
 	maxRedirects = 5
+	maxHeader    = 1 << 20
 	// openTimeout bounds dialling, the proxy's CONNECT and the TLS handshake together.
 	openTimeout = 20 * time.Second
 )
@@ -104,10 +106,12 @@ func exchange(c net.Conn, write func(io.Writer) error, req *http.Request) (*http
 	if err := write(c); err != nil {
 		return nil, err
 	}
-	resp, err := http.ReadResponse(bufio.NewReader(c), req)
+	in := &io.LimitedReader{R: c, N: maxHeader}
+	resp, err := http.ReadResponse(bufio.NewReader(in), req)
 	if err != nil {
 		return nil, err
 	}
+	in.N = math.MaxInt64 // the caller limits the body
 	return resp, c.SetDeadline(time.Time{})
 }
 
