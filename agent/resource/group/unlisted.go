@@ -8,7 +8,6 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
-	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -76,7 +75,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	if err != nil || len(names) == 0 {
 		return converge.Diff{}, err
 	}
-	return converge.Diff{Text: textdiff.Bound("groups that are not listed any more: " + strings.Join(names, ", "))}, nil
+	return converge.Diff{Text: "groups that are not listed any more: " + strings.Join(names, ", ")}, nil
 }
 
 // Apply implements converge.Resource.
