@@ -8,7 +8,7 @@
 //	user                                           package, the groups to be created
 //	sysctl, filesystem                             package, module
 //	swap                                           package, the file system that holds it
-//	file                                           package, group, user, the file systems and directories in its path
+//	file                                           package, group, user, the file systems, archives and directories in its path
 //	download                                       package, group, user, resolver, proxy, filesystem
 //	network, firewall, vpn, sshd                   package, and what each declares
 //	service                                        all of the above that it may use

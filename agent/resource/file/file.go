@@ -53,6 +53,11 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 			names = append(names, "filesystem/"+fs.Path)
 		}
 	}
+	for _, d := range pool.GetDownloads() {
+		if below(f.Path, d.Path) {
+			names = append(names, "download/"+d.Path)
+		}
+	}
 	for _, other := range pool.GetFiles() {
 		if other.Path == f.Path {
 			continue
