@@ -93,7 +93,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisi
 		out.State, out.Reason, out.Since, out.Deadline = machineTurn, "rebooting: "+s.GetReboot().GetReason(), s.GetReboot().GetSince(), s.GetReboot().GetDeadline()
 	case s.GetPhase() != provisionrv1.Phase_PHASE_READY:
 		out.State, out.Reason, out.Deadline = machineChanging, "it is "+state.PhaseName(s.GetPhase()), s.GetDeadline()
-		if said := cmp.Or(said, s.GetReason()); said != "" {
+		if said := cmp.Or(snapshot.DrainHint(m), said, s.GetReason()); said != "" {
 			out.Reason += ": " + said
 		}
 	case interrupts != "":

@@ -205,9 +205,9 @@ func (b *budget) spend(p *planner) {
 			continue
 		}
 		b.replacing++
-		to := terminating
+		to := terminating // A lost machine cannot drain.
 		if c.machine.GetStatus().GetPhase() != unreachable {
-			to = b.exitPhase(c.machine)
+			to = p.exitPhase(b, c.machine)
 		}
 		p.move(c.machine, to, "replaced: "+c.why, time.Time{})
 	}

@@ -82,7 +82,7 @@ func (p *planner) handOver(s *slot, reason string) {
 func (p *planner) planHeir(b *budget, s *slot) {
 	m, status := s.heir, s.heir.GetStatus()
 	if s.serves() && s.noticed == "" && s.outdated == "" {
-		p.move(m, b.exitPhase(m), "this replacement is no longer needed", time.Time{})
+		p.move(m, p.exitPhase(b, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
 	if !s.serves() && s.living() {

@@ -45,12 +45,9 @@ func spent(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	return len(pool.GetSpec().GetJobs().GetDone()) > 0 && m.GetStatus().GetJob().GetState() == state.JobDone
 }
 
-// exitPhase returns the next phase of a machine that has to go: draining if it could be running a job, otherwise terminating.
-func (b *budget) exitPhase(m *provisionrv1.Machine) provisionrv1.Phase {
-	if takesJobs(b.pool, m) && !spent(b.pool, m) {
-		return draining
-	}
-	return terminating
+// mayRunJob reports whether a machine could be running a job.
+func mayRunJob(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	return takesJobs(pool, m) && !spent(pool, m)
 }
 
 // planSurvey plans to ask a pool's machines about their jobs, or to clear records that no longer apply.
@@ -79,7 +76,7 @@ func (p *planner) awaitsSurvey(b *budget, m *provisionrv1.Machine, kind change.K
 // from taking new ones.
 func (p *planner) jobEnded(b *budget, m *provisionrv1.Machine) bool {
 	since := m.GetStatus().GetSince().AsTime()
-	if b.exitPhase(m) == terminating || p.seenIdle(m, later(since, p.recall(m.GetMetadata().GetName()).Left)) || p.diedDraining(b, m) {
+	if !mayRunJob(b.pool, m) || p.seenIdle(m, later(since, p.recall(m.GetMetadata().GetName()).Left)) || p.diedDraining(b, m) {
 		return true
 	}
 	limit := b.pool.GetSpec().GetJobs().GetFinishWithin()

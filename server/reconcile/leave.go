@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -26,8 +25,6 @@ const (
 	defaultLeaveWithin = 5 * time.Minute
 	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
 	maxLeaveOutput = 255
-
-	mustDrainHint = "; it stays until its workflow has succeeded (`provisionr workflow runs`), or until `provisionr delete machine`"
 )
 
 // needsDrain reports whether a pool's machines drain before they stop: it has shared names, or a beforeLeaving command or workflow.
@@ -36,15 +33,24 @@ func (b *budget) needsDrain(p *planner) bool {
 	return p.hasTurns && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRollout().GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName())) > 0
 }
 
+// exitPhase returns the next phase of a machine that has to go: draining if it could be running a job or holding data that
+// rollout.mustDrain protects, otherwise terminating.
+func (p *planner) exitPhase(b *budget, m *provisionrv1.Machine) provisionrv1.Phase {
+	// The phase counts too, because the previous release recorded no proven generations.
+	phase := m.GetStatus().GetPhase()
+	mayHoldData := state.Served(m) || phase == ready || phase == degraded
+	if mayRunJob(b.pool, m) || mayHoldData && b.pool.GetSpec().GetRollout().GetMustDrain() && b.needsDrain(p) {
+		return draining
+	}
+	return terminating
+}
+
 // removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. A ready machine drains first if its
 // pool needs that.
 func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
-	to := b.exitPhase(m)
+	to := p.exitPhase(b, m)
 	if m.GetStatus().GetPhase() == ready && (b.needsDrain(p) || p.hasTurns && b.needsReconfiguration(m)) {
 		to = draining
-	}
-	if phase := m.GetStatus().GetPhase(); b.pool.GetSpec().GetRollout().GetMustDrain() && b.needsDrain(p) && (phase == ready || phase == degraded) {
-		to, why = draining, why+mustDrainHint // A degraded machine has data too.
 	}
 	set := setPhase(m, to, why, time.Time{})
 	set.InTurn = inTurn && p.hasTurns
@@ -54,7 +60,7 @@ func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, 
 // drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(b *budget, m *provisionrv1.Machine) {
 	if p.advanceDrain(b, m, m.GetStatus().GetSince().AsTime()) && (!b.needsReconfiguration(m) || b.allUpToDate(p)) && p.jobEnded(b, m) {
-		p.move(m, terminating, strings.TrimSuffix(m.GetStatus().GetReason(), mustDrainHint), time.Time{})
+		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
 	}
 }
 
@@ -82,10 +88,8 @@ func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (
 	}
 	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
 	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(forgotten.Add(leaveWithin(policy)))) {
-		for _, workflow := range p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName()) {
-			if p.Snapshot.RunWithKey(workflow, state.LeavingKey(id, since)).GetState() != runstate.Succeeded {
-				return false, false
-			}
+		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
+			return false, false
 		}
 	}
 	if len(policy.GetBeforeLeaving()) == 0 || p.recall(id).Left.After(since) || p.due(forgotten.Add(leaveWithin(policy))) {

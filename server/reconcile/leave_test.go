@@ -77,21 +77,33 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 
 func TestMustDrain(t *testing.T) {
 	now := epoch.Add(time.Hour)
-	plan := func(phase provisionrv1.Phase, run string) string {
-		s := newTurnScene(0, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true} })
-		s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}}})
-		s.tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: run, Key: state.LeavingKey("m-web-1", epoch), Ended: timestamppb.New(now)})
-		s.machine(1, phase, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration, m.Status.Since = 1, timestamppb.New(epoch) })
-		return strings.Join(s.plan(t, now), "\n")
-	}
-	if got := plan(provisionrv1.Phase_PHASE_DEGRADED, "failed"); !strings.Contains(got, "to draining") {
-		t.Errorf("a degraded machine: %q", got)
-	}
-	if got := plan(provisionrv1.Phase_PHASE_DRAINING, "failed"); got != "" {
-		t.Errorf("long after leaveWithin: %q", got)
-	}
-	if got := plan(provisionrv1.Phase_PHASE_DRAINING, "succeeded"); !strings.Contains(got, "to terminating") {
-		t.Errorf("after its workflow: %q", got)
+	for name, tt := range map[string]struct {
+		size      uint32
+		phase     provisionrv1.Phase
+		proven    uint64
+		run, want string
+	}{
+		"removed while degraded":    {0, provisionrv1.Phase_PHASE_DEGRADED, 1, "failed", "to draining"},
+		"removed while converging":  {0, provisionrv1.Phase_PHASE_CONVERGING, 1, "failed", "to draining"},
+		"removed while unreachable": {0, provisionrv1.Phase_PHASE_UNREACHABLE, 1, "failed", "to draining"},
+		"replaced while degraded":   {1, provisionrv1.Phase_PHASE_DEGRADED, 1, "failed", "to draining"},
+		"never served":              {0, provisionrv1.Phase_PHASE_CONVERGING, 0, "failed", "to terminating"},
+		"long after leaveWithin":    {0, provisionrv1.Phase_PHASE_DRAINING, 1, "failed", ""},
+		"after its workflow":        {0, provisionrv1.Phase_PHASE_DRAINING, 1, "succeeded", "to terminating"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newTurnScene(tt.size, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true} })
+			s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}}})
+			s.tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: tt.run, Key: state.LeavingKey("m-web-1", epoch), Ended: timestamppb.New(now)})
+			s.machine(1, tt.phase, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration, m.Status.Replace = tt.proven, "requested" })
+			if got := strings.Join(s.plan(t, now), "\n"); !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
+				t.Errorf("planned %q, want %q", got, tt.want)
+			}
+			message := state.PoolStatus(s.view.Snapshot, s.view.Snapshot.Pool("web")).GetMessage()
+			if strings.Contains(message, "provisionr workflow show move-1") != (tt.want == "") {
+				t.Errorf("the pool's status is %q", message)
+			}
+		})
 	}
 }
 

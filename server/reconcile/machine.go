@@ -184,7 +184,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	}
 	// A machine that was ready before may still be serving, so it waits for its turn to be replaced.
 	if why := p.outdated(b, m); why != "" && !state.Served(m) {
-		p.move(m, b.exitPhase(m), why, time.Time{})
+		p.move(m, p.exitPhase(b, m), why, time.Time{})
 		return
 	}
 	if status.GetPhase() == converging && status.GetDeadline() == nil {

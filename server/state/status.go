@@ -127,6 +127,9 @@ func (c *census) count(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machin
 		why = Waiting + why
 		c.tell(slot + " is " + why)
 	}
+	if hint := s.DrainHint(m); hint != "" {
+		c.tell(hint)
+	}
 	if c.heirs[m.GetMetadata().GetName()] {
 		return
 	}

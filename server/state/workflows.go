@@ -176,6 +176,34 @@ func (s *Snapshot) BeforeLeaving(pool string) []string {
 	return names
 }
 
+// PendingDrain returns the first workflow that has not succeeded for a draining machine, or "". run is nil if it has not started.
+func (s *Snapshot) PendingDrain(m *provisionrv1.Machine) (workflow string, run *provisionrv1.WorkflowRun) {
+	key := LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime())
+	for _, workflow := range s.BeforeLeaving(m.GetSpec().GetPool()) {
+		if run := s.RunWithKey(workflow, key); run.GetState() != runstate.Succeeded {
+			return workflow, run
+		}
+	}
+	return "", nil
+}
+
+// DrainHint explains why rollout.mustDrain keeps a machine and what an operator can do, or returns "" if it does not keep it.
+func (s *Snapshot) DrainHint(m *provisionrv1.Machine) string {
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_DRAINING || !s.Pool(m.GetSpec().GetPool()).GetSpec().GetRollout().GetMustDrain() {
+		return ""
+	}
+	workflow, run := s.PendingDrain(m)
+	if workflow == "" {
+		return ""
+	}
+	progress := "not started, see `provisionr events`"
+	if run != nil {
+		progress = fmt.Sprintf("%s, see `provisionr workflow show %s`", run.GetState(), run.GetMetadata().GetName())
+	}
+	return fmt.Sprintf("%s stays until workflow %s succeeds (%s); `provisionr delete machine %s` does not wait",
+		m.GetSpec().GetSlot(), workflow, progress, m.GetMetadata().GetName())
+}
+
 // LeavingKey identifies the runs and the beforeLeaving task of a machine that began to leave at a time.
 func LeavingKey(machine string, since time.Time) string {
 	return fmt.Sprintf("leaving-%s-%d", machine, since.Unix())

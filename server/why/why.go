@@ -28,18 +28,20 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.MachineEx
 		})
 	}
 	return &provisionrv1.MachineExplanation{
-		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(m), Steps: steps, Remedies: remedies(s, m),
+		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(s, m), Steps: steps, Remedies: remedies(s, m),
 		Version: s.Version(),
 	}
 }
 
-func summary(m *provisionrv1.Machine) string {
+func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
 		status.GetSince().AsTime().Format(time.RFC3339)), status.GetReason())
 	switch agent := status.GetAgent(); {
 	case status.GetQuarantined() != "":
 		text += "; it is quarantined: " + status.GetQuarantined()
+	case s.DrainHint(m) != "":
+		text += "; " + s.DrainHint(m)
 	case agent.GetMessage() != "" && !agent.GetConverged() && !strings.Contains(text, agent.GetMessage()):
 		text += "; its agent last reported: " + agent.GetMessage()
 	case !status.GetSessionSeen() && status.GetBootStage() != "":
