@@ -142,7 +142,10 @@ func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 			out.Failing, out.Since = why, later(p.recall(id).BehindSince, status.GetAgent().GetReported().AsTime())
 		}
 	}
-	if !out.Right {
+	if s.outdated != "" && b.failures[try{index, out.Wanted}] == 0 {
+		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
+		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
+	} else if !out.Right {
 		out.Behind = p.recall(id).BehindSince
 	}
 	return out

@@ -197,11 +197,19 @@ func (b *budget) promoteHeir(p *planner, s *slot, limit int) {
 		p.handOver(s, s.noticed)
 	case s.holder.GetStatus().GetPhase() != ready:
 		p.handOver(s, s.outdated)
-	case b.unready < limit:
+	case b.unready < limit && b.mayHandOver(p, s):
 		b.unready++
 		b.taken++
 		p.handOver(s, s.outdated)
 	}
+}
+
+// mayHandOver reports whether the rollout lets an heir replace a ready machine. The slot that halted it may proceed, because its
+// recovery is what resumes the rollout.
+func (b *budget) mayHandOver(p *planner, s *slot) bool {
+	r := b.pool.GetRollout()
+	return !p.Snapshot.Paused(b.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
+		state.PoolHealth(p.Snapshot, b.pool) == ""
 }
 
 // recordNotice plans to record or clear the provider's termination notice for a machine.

@@ -80,7 +80,9 @@ func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 				continue
 			}
 			status, known := m.GetStatus(), t.Machine(m.GetMetadata().GetName())
-			if status.GetAgent().GetConverged() && status.GetProvenGeneration() == state.Wanted(pool, m) {
+			// An heir cannot be proven before it has the slot, so converging is enough.
+			if status.GetAgent().GetConverged() && (status.GetProvenGeneration() == state.Wanted(pool, m) ||
+				s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName()) {
 				known.BehindSince = time.Time{}
 			} else if known.BehindSince.IsZero() {
 				known.BehindSince = now
