@@ -154,6 +154,9 @@ func admit(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisi
 	if err := own(snapshot, objects); err != nil {
 		return nil, err
 	}
+	for _, o := range objects {
+		keepOldDefaults(snapshot, o)
+	}
 	objects, err := withSizes(snapshot, spec.FitContainers(objects, snapshot.Provider))
 	if err != nil {
 		return nil, err

@@ -57,6 +57,9 @@ func TestServerFolder(t *testing.T) {
 					}
 				}
 			}
+			// The first pool of the history is unchanged. A plan with changes fails.
+			documents := strings.Split(history(t, "first.yaml"), "---\n")
+			m.run(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
 			m.transfer()
 			// The authority signs.
 			m.run("", "user", "issue-cert", "ann", "--out", t.TempDir())

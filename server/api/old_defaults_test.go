@@ -1,0 +1,39 @@
+package api
+
+import (
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestOldDefaultsAreNoChange(t *testing.T) {
+	c := newCluster(t)
+	manifest := func(name, fileMode, directoryMode, owner, shell string) *provisionrv1.Object {
+		o := pool(name, 0)
+		o.GetPool().Spec.Files = []*provisionrv1.File{
+			{Path: "/etc/motd", Content: new("hello"), Mode: fileMode, Owner: owner, Group: owner},
+			{Path: "/srv/www", Directory: true, Mode: directoryMode, Owner: owner, Group: owner},
+		}
+		o.GetPool().Spec.Users = []*provisionrv1.UserAccount{{Name: "ann", Shell: shell}}
+		spec.Default(o)
+		return o
+	}
+	client := provisionrv1.NewManifestServiceClient(c.as(operator))
+	apply := func(o *provisionrv1.Object) *provisionrv1.Change {
+		resp, err := client.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+		c.ok(err)
+		return resp.Changes[0]
+	}
+	c.commit(manifest("old", "0644", "0755", "root", "/bin/bash"))
+	c.commit(manifest("old-with-mode", "0640", "0755", "root", "/bin/bash"))
+	apply(manifest("new", "0644", "0755", "root", "/bin/bash"))
+	for name, want := range map[string]int{"old": 0, "old-with-mode": 1, "new": 7} {
+		if got := apply(manifest(name, "", "", "", "")).Fields; len(got) != want {
+			t.Errorf("pool %s: want %d changes, got %v", name, want, got)
+		}
+	}
+	if got := c.store.Read().Pool("old").GetMetadata().GetGeneration(); got != 1 {
+		t.Errorf("the unchanged pool is at generation %d", got)
+	}
+}
