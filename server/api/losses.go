@@ -157,6 +157,12 @@ func firewallLosses(was, is *provisionrv1.PoolSpec) []string {
 // resourceLosses lists what machines lose because the pool no longer declares it.
 func resourceLosses(was, is *provisionrv1.PoolSpec) []string {
 	var lost listing
+	if was.GetRollout().GetMustDrain() && !is.GetRollout().GetMustDrain() {
+		lost.add("rollout.mustDrain is removed: machines are deleted even if they have not drained")
+	}
+	if before, now := was.GetSafety().GetKeepAtLeast(), is.GetSafety().GetKeepAtLeast(); now < before {
+		lost.add("safety.keepAtLeast falls from %d to %d", before, now)
+	}
 	if vpn := was.GetVpn().GetName(); vpn != "" && vpn != is.GetVpn().GetName() {
 		lost.add("the machines leave vpn %s and lose their addresses in it", vpn)
 	}

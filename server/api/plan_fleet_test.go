@@ -45,3 +45,24 @@ func TestUndoBringsNoTTLBack(t *testing.T) {
 		t.Errorf("after the undo: %v", p)
 	}
 }
+
+func TestDataProtectionIsNotDroppedSilently(t *testing.T) {
+	c := newCluster(t)
+	c.commit(pool("db", 3))
+	protected := pool("db", 3)
+	s := protected.GetPool().Spec
+	s.Timezone, s.Rollout, s.Safety = "UTC", &provisionrv1.RolloutPolicy{MustDrain: true}, &provisionrv1.Safety{KeepAtLeast: 3}
+	c.commit(protected)
+	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{pool("db", 3)}})
+	c.ok(err)
+	for _, want := range []string{"rollout.mustDrain is removed: machines are deleted even if they have not drained", "safety.keepAtLeast falls from 3 to 0"} {
+		if got := resp.Changes[0].Losses; !slices.Contains(got, want) {
+			t.Errorf("losses %q lack %q", got, want)
+		}
+	}
+	_, err = provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "db", To: 1})
+	c.ok(err)
+	if s := c.store.Read().Pool("db").GetSpec(); s.GetTimezone() != "" || !s.GetRollout().GetMustDrain() || s.GetSafety().GetKeepAtLeast() != 3 {
+		t.Errorf("after the undo: %v", s)
+	}
+}

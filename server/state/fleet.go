@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -38,10 +39,18 @@ func SizeAfterApply(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) u
 }
 
 // Reverted returns an earlier spec with the current size, lifetimes, jobs and scaling. Undoing a rollout must not bring back a ttl
-// or a smaller maximum, or stop protecting jobs.
+// or a smaller maximum, or stop protecting jobs or data.
 func Reverted(current, earlier *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	s, keep := proto.CloneOf(earlier), proto.CloneOf(current)
 	s.Size, s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = keep.Size, keep.Ttl, keep.MachineTtl, keep.Jobs, keep.Scaling
+	if keep.GetRollout().GetMustDrain() {
+		s.Rollout = cmp.Or(s.Rollout, &provisionrv1.RolloutPolicy{})
+		s.Rollout.MustDrain = true
+	}
+	if least := keep.GetSafety().GetKeepAtLeast(); least > s.GetSafety().GetKeepAtLeast() {
+		s.Safety = cmp.Or(s.Safety, &provisionrv1.Safety{})
+		s.Safety.KeepAtLeast = least
+	}
 	return s
 }
 
