@@ -76,7 +76,8 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 	for m := range s.Machines() {
 		p := s.Pool(m.GetSpec().GetPool())
 		status := m.GetStatus()
-		if p == nil || pool != "" && pool != m.GetSpec().GetPool() || status.GetAddress() == "" || m.GetSpec().GetSlot() == "" ||
+		if p == nil || pool != "" && pool != m.GetSpec().GetPool() || status.GetAddress() == "" ||
+			s.Slot(m.GetSpec().GetSlot()).GetHolder() != m.GetMetadata().GetName() ||
 			status.GetPhase() < provisionrv1.Phase_PHASE_CONVERGING || status.GetPhase() > provisionrv1.Phase_PHASE_UNREACHABLE {
 			continue
 		}

@@ -1,0 +1,25 @@
+package api
+
+import (
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+func TestNodeIsTheHolderOfItsSlot(t *testing.T) {
+	c := newCluster(t)
+	c.commit(pool("web", 1))
+	holder, heir := c.running("web", 1), "z-sorts-last"
+	for _, command := range []*raftlogv1.Command{
+		{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{Id: heir, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}}},
+		{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: heir, Attempt: 1}}}},
+	} {
+		_, err := c.Do(t.Context(), nil, newID(), command)
+		c.ok(err)
+	}
+	c.phase(heir, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+	if got := nodesOf(c.store.Read(), "")["web-1"]["provisionr:id"]; got != holder {
+		t.Errorf("web-1 is %q, want %q", got, holder)
+	}
+}
