@@ -39,11 +39,16 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	if reason == "" {
 		reason = "asked for by " + auth.CallerOf(ctx).GetName()
 	}
+	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), s.RebootTimeout
+	drains := len(policy.GetBeforeLeaving()) > 0
+	if drains {
+		timeout += policy.GetLeaveWithin().AsDuration()
+	}
 	resp, err := s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
-		Id: m.GetMetadata().GetName(), BootId: boot, Reason: reason, Deadline: timestamppb.New(time.Now().Add(s.RebootTimeout)),
+		Id: m.GetMetadata().GetName(), BootId: boot, Reason: reason, Deadline: timestamppb.New(time.Now().Add(timeout)),
 	}}})
-	if err != nil {
-		return nil, err
+	if err != nil || drains { // The leader runs beforeLeaving first, and then asks the agent.
+		return resp, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, rebootAsk)
 	defer cancel()
