@@ -67,7 +67,7 @@ func (s *accessService) IssueCertificate(ctx context.Context, req *provisionrv1.
 	return &provisionrv1.IssueCertificateResponse{Certificate: string(chain)}, nil
 }
 
-// recordIssued writes down who has which certificate, so that it can be revoked.
+// recordIssued records a certificate's user and serial number in an event, so that it can be revoked.
 func (s *accessService) recordIssued(ctx context.Context, user string, chain []byte) error {
 	certs, err := pki.ParseCerts(chain)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *accessService) ListTokens(ctx context.Context, _ *provisionrv1.ListToke
 	return resp, nil
 }
 
-// withoutHash leaves out what nobody needs to see.
+// withoutHash returns a token without the hash of its secret.
 func withoutHash(t *provisionrv1.Token) *provisionrv1.Token {
 	return &provisionrv1.Token{
 		Metadata: t.GetMetadata(), User: t.GetUser(), Role: t.GetRole(), Expires: t.GetExpires(), Pools: t.GetPools(), Session: t.GetSession(),

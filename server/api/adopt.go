@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Adoption is where a machine that exists gets the script that has it join.
+// Adoption holds what an existing machine needs to download its join script.
 type Adoption struct {
 	// URL of the script at this server, as the machine's network reaches it.
 	URL string
@@ -49,7 +49,7 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 	return &provisionrv1.AdoptMachineResponse{Command: adoption.command(), Machine: m}, nil
 }
 
-// adoptable refuses machines that a person cannot have joined.
+// adoptable returns an error unless the machine is a static one that is waiting to join.
 func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 	slot, status := m.GetSpec().GetSlot(), m.GetStatus()
 	if kind := kindOf(snapshot, m); kind != "static" {
@@ -99,13 +99,13 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 	return m, nil
 }
 
-// command is one line for a shell. The connection is proven by the server's key: --insecure leaves out the names and the
-// authorities, which a machine that has not joined does not know.
+// command returns a shell command. The pinned key authenticates the server; --insecure only skips the name and CA checks, which a new
+// machine cannot make.
 func (a Adoption) command() string {
 	return strings.Join([]string{
 		"curl -fsS --insecure --pinnedpubkey", quote("sha256//" + a.Pin), "-H", quote(boot.TokenHeader + ": " + a.Token), quote(a.URL), "| sudo sh",
 	}, " ")
 }
 
-// quote makes one word of a shell's (POSIX Shell Command Language, section 2.2.2).
+// quote quotes a shell word (POSIX Shell Command Language, section 2.2.2).
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -48,7 +48,7 @@ func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.Audi
 	if err != nil {
 		return nil, incompleteListError(req.Name, err)
 	}
-	// The records are read again: what was launched before the list ended is in them by now.
+	// Read the records again, to include machines that were launched during the listing.
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}

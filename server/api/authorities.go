@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// keepAuthority is how long an authority is trusted after another followed: an agent may be away for as long.
+	// keepAuthority is how long a replaced authority stays trusted. An agent may be offline for that long.
 	keepAuthority    = 30 * 24 * time.Hour
 	maxKeepAuthority = 365 * 24 * time.Hour
-	// leastKeepAuthority is how long it takes until all agents that are not away have new certificates.
+	// leastKeepAuthority is how long connected agents need to renew their certificates.
 	leastKeepAuthority = 24 * time.Hour
 )
 

@@ -45,7 +45,7 @@ func (s *clusterService) TransferLeadership(ctx context.Context, req *provisionr
 	return &provisionrv1.TransferLeadershipResponse{Leader: leader}, nil
 }
 
-// transferTimeout bounds how long another server may take to lead.
+// transferTimeout limits a leadership transfer.
 const transferTimeout = 10 * time.Second
 
 func (s *clusterService) ListMembers(ctx context.Context, _ *provisionrv1.ListMembersRequest) (*provisionrv1.ListMembersResponse, error) {
@@ -79,9 +79,8 @@ func (s *clusterService) CreateJoinToken(ctx context.Context, _ *provisionrv1.Cr
 	return &provisionrv1.CreateJoinTokenResponse{Token: text, Expires: expires}, nil
 }
 
-// RemoveMember takes the data key from the member, then its record, then its vote; last it gives up the machines that only
-// that member could reach, if that is asked for. Each step may be repeated, so that a call that was interrupted is completed by
-// calling again.
+// RemoveMember rotates the data key, deletes the member's record and removes it from Raft. On request it then abandons the machines that
+// only this member could reach. Each step is idempotent, so calling again completes an interrupted removal.
 func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.RemoveMemberRequest) (*provisionrv1.WriteResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -99,7 +98,7 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 	version := snapshot.Version()
 	if snapshot.Member(req.Name) != nil {
 		if !req.Abandon {
-			if err := keepsOwner(snapshot, req.Name); err != nil {
+			if err := checkNotOwner(snapshot, req.Name); err != nil {
 				return nil, err
 			}
 		}
@@ -135,10 +134,10 @@ func (a *Actor) RemoveMember(ctx context.Context, who *provisionrv1.Caller, name
 	return err
 }
 
-// evictTries bounds how often the data key is exchanged because a secret was set meanwhile, which the new key would not open.
+// evictTries limits the attempts to rotate the data key, which conflict with concurrent writes of secrets.
 const evictTries = 3
 
-// evict gives the other members a new data key, and everything that is encrypted to it.
+// evict gives the other members a new data key and re-encrypts everything with it.
 func (s *clusterService) evict(ctx context.Context, member string) error {
 	for try := 1; ; try++ {
 		commands, err := s.Authority.Evict(member)
@@ -173,7 +172,7 @@ type chunkWriter struct {
 func (w chunkWriter) Write(data []byte) (int, error) {
 	for done := 0; done < len(data); {
 		n := min(chunkSize, len(data)-done)
-		// The writer may use its buffer again: gRPC encodes before Send returns, the loopback has no streams of snapshots.
+		// No copy is needed: gRPC encodes before Send returns, and snapshots never use the loopback.
 		if err := w.stream.Send(&provisionrv1.SnapshotChunk{Data: data[done : done+n]}); err != nil {
 			return done, err
 		}

@@ -15,7 +15,7 @@ import (
 // maxLines bounds the machines that a plan names one by one.
 const maxLines = 100
 
-// action is what begins an action of our templates. Other programs have such too, so it is no fault.
+// action matches the start of a template action. Other programs use the same syntax, so a match is only a warning.
 var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
 // consequences describes how a pool change affects its machines. The future state determines which are removed.
@@ -23,7 +23,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 	name := after.GetMetadata().GetName()
 	size, then := after.GetSpec().GetSize(), future.Pool(after.GetMetadata().GetName())
 	if then.GetSpec().GetSize() != size {
-		then = after // it is refused
+		then = after // The request will be refused.
 	}
 	have := make(map[uint32]*provisionrv1.Machine)
 	for m := range snapshot.MachinesOf(name) {
@@ -31,7 +31,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			have[m.GetSpec().GetIndex()] = m
 		}
 	}
-	respecified := before != nil && !proto.Equal(onlySize(before.GetSpec(), size), after.GetSpec())
+	respecified := before != nil && !proto.Equal(withSize(before.GetSpec(), size), after.GetSpec())
 	var replaced, deleted int
 	line := func(verb string, index uint32) {
 		c.Machines = append(c.Machines, fmt.Sprintf("%s %s-%d", verb, name, index))
@@ -104,7 +104,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 func unknownMachines(future *state.Snapshot, pool *provisionrv1.Pool) (names []string) {
 	f, err := firewall.Parse(pool.GetSpec().GetFirewall())
 	if err != nil {
-		return nil // which is refused
+		return nil // Validation reports the error.
 	}
 	for _, r := range slices.Concat(f.Rules, f.Egress) {
 		for _, s := range r.From {
@@ -129,7 +129,7 @@ func countUnkeptDisks(pool *provisionrv1.Pool, have map[uint32]*provisionrv1.Mac
 	return n
 }
 
-// disksOf says which disks go with a machine.
+// disksOf describes the disks that are deleted with a machine.
 func disksOf(m *provisionrv1.Machine) string {
 	if slices.ContainsFunc(m.GetSpec().GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
 		return "all but its kept disks"
@@ -137,8 +137,8 @@ func disksOf(m *provisionrv1.Machine) string {
 	return "its disks"
 }
 
-// onlySize returns the specification with another size; all else is shared.
-func onlySize(s *provisionrv1.PoolSpec, size uint32) *provisionrv1.PoolSpec {
+// withSize returns a shallow copy of the spec with another size.
+func withSize(s *provisionrv1.PoolSpec, size uint32) *provisionrv1.PoolSpec {
 	out := &provisionrv1.PoolSpec{}
 	state.ShareFields(out, s)
 	out.Size = size

@@ -12,12 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// diskName is what people call a kept disk: its provider's name and its id there.
+// diskName returns a kept disk's name: PROVIDER/ID.
 func diskName(providerName string, d *provisionrv1.KeptDisk) string {
 	return providerName + "/" + d.GetId()
 }
 
-// keptDisks are lines of an audit about disks that outlive their machines.
+// keptDisks returns the audit entries for kept disks.
 func keptDisks(providerName string, disks []*provisionrv1.KeptDisk) []*provisionrv1.AuditEntry {
 	var entries []*provisionrv1.AuditEntry
 	for _, d := range disks {
@@ -33,7 +33,7 @@ func keptDisks(providerName string, disks []*provisionrv1.KeptDisk) []*provision
 	return entries
 }
 
-// deleteDisk deletes a disk that was kept, and says so in an event.
+// deleteDisk deletes a kept disk and records an event.
 func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
 	providerName, id, _ := strings.Cut(req.Name, "/")
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
@@ -45,13 +45,13 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	}
 	p, err := s.Providers.Provider(providerName)
 	if err != nil {
-		return nil, undeleted(req.Name, err)
+		return nil, diskError(req.Name, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	disks, err := provider.KeptDisks(ctx, p, "")
 	if err != nil {
-		return nil, undeleted(req.Name, err)
+		return nil, diskError(req.Name, err)
 	}
 	n := slices.IndexFunc(disks, func(d *provisionrv1.KeptDisk) bool { return d.GetId() == id })
 	keeper, ok := p.(provider.DiskKeeper)
@@ -59,14 +59,14 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 		return nil, errs.New(errs.NotFound, "provider %s has no kept disk %q", providerName, id).WithHint("`provisionr audit cloud %s` lists its kept disks", providerName)
 	}
 	if err := keeper.DeleteKeptDisk(ctx, id); err != nil {
-		return nil, undeleted(req.Name, err)
+		return nil, diskError(req.Name, err)
 	}
 	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
 		Event: &provisionrv1.Event{Reason: "DiskDeleted", Slot: disks[n].GetSlot(), Message: fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, disks[n].GetSlot())},
 	}}})
 }
 
-func undeleted(name string, err error) error {
+func diskError(name string, err error) error {
 	switch provider.KindOf(err) {
 	case provider.Held:
 		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err).WithHint("the disk is in use: scale the pool down first")

@@ -50,7 +50,7 @@ func newest(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.Lis
 	}
 	var events []*provisionrv1.Event
 	for e := range snapshot.Events(req.After) {
-		// The door would filter these too, but only after the limit was applied.
+		// Access control would filter these too, but only after the limit was applied.
 		if matches(e, req) && selector.Matches(e) && auth.Sees(ctx, e.GetPool()) {
 			events = append(events, e)
 		}
@@ -63,8 +63,7 @@ func matches(e *provisionrv1.Event, req *provisionrv1.ListEventsRequest) bool {
 		(req.Machine == "" || e.GetMachine() == req.Machine || e.GetSlot() == req.Machine)
 }
 
-// WatchEvents begins with what ListEvents answers, and goes on with what happens. It ends with an error after a
-// restore, for the history before is another one then.
+// WatchEvents sends the result of ListEvents and then each new event. It fails after a restore, which replaces the history.
 func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream grpc.ServerStreamingServer[provisionrv1.Event]) error {
 	if paged(req) || req.OrderBy != "" {
 		return errs.New(errs.Invalid, "cannot sort or page a watch").WithHint("leave out orderBy, pageSize and pageToken")

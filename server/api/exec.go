@@ -17,11 +17,11 @@ import (
 const (
 	defaultExecTimeout = 60 * time.Second
 	maxExecTimeout     = time.Hour
-	// execGrace is what a machine has beyond the command's timeout to say that it was cut off.
+	// execGrace is the extra time that a machine has to report a command's timeout.
 	execGrace = 15 * time.Second
 )
 
-// selected returns the running machines that a selector names, of which there is one at least.
+// selected returns the running machines that match a selector, or an error if there are none.
 func (s *machineService) selected(ctx context.Context, selector string) ([]*provisionrv1.Machine, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -34,8 +34,8 @@ func (s *machineService) selected(ctx context.Context, selector string) ([]*prov
 	return machines, err
 }
 
-// Exec streams what the machines' commands print, mixed as it comes, each message with its machine's name. That one
-// machine fails is a message of the stream, not the call's error.
+// Exec streams the interleaved output of all machines, labelled by machine. A failure on one machine is a message, not an error of the
+// call.
 func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
 	timeout, err := bounded("timeout", req.Timeout, defaultExecTimeout, maxExecTimeout)
 	if err != nil {
@@ -75,11 +75,11 @@ func (s *machineService) execOn(ctx context.Context, m *provisionrv1.Machine, re
 	if err == nil {
 		return
 	}
-	// An error of the stream itself has reached the sender already.
-	_ = send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: explained(err)}})
+	// The sender handles stream errors.
+	_ = send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: withHint(err)}})
 }
 
-// sender lets several machines send on one stream, and ends all when one cannot: the client is gone.
+// sender serializes sends on one stream. A failed send means that the client is gone, and cancels the call.
 type sender[T any] struct {
 	mu     sync.Mutex
 	stream grpc.ServerStreamingServer[T]

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fanOut calls f for each machine, at most FanOut at a time, and returns when all calls have. A panic of f is raised
-// again here, where the chain catches it: in a goroutine it would end the server.
+// fanOut calls f for each machine, at most FanOut at a time, and waits. It re-raises a panic in the caller's goroutine, where the
+// interceptors recover it.
 func fanOut(machines []*provisionrv1.Machine, f func(*provisionrv1.Machine)) {
 	work := make(chan *provisionrv1.Machine)
 	panics := make(chan any, len(machines))

@@ -81,7 +81,7 @@ func serveREST(gateway http.Handler, local *loopback, w http.ResponseWriter, r *
 	case route == "POST /v1/apply", route == "POST /v1/plan", route == "POST /v1/plan:machines":
 		r, err = readManifest(r)
 	case strings.HasSuffix(route, ":scale"):
-		err = sized(r)
+		err = requireSize(r)
 	}
 	if err == nil {
 		gateway.ServeHTTP(w, r)
@@ -118,16 +118,16 @@ func completeResponse(ctx context.Context, w http.ResponseWriter, resp proto.Mes
 	return nil
 }
 
-// sized refuses a request to scale a pool that says nothing at all: it would mean no machines. One that says something and no
-// size means 0, which JSON of protocol buffers leaves out.
-func sized(r *http.Request) error {
+// requireSize refuses an empty scale request, which would remove all machines. In any other request a missing size means 0, because protobuf JSON
+// omits zeros.
+func requireSize(r *http.Request) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return errs.New(errs.Invalid, "cannot read the request: %w", err)
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	var request map[string]any
-	// What is no JSON is refused further on.
+	// The gateway reports invalid JSON.
 	if err := json.Unmarshal(body, &request); len(body) > 0 && err != nil || len(request) > 0 {
 		return nil
 	}

@@ -13,16 +13,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// interruptTimeout bounds how long a plan waits for machines: it is read by somebody who wants to go on.
+// interruptTimeout limits how long a plan waits for machines. It is short because a user is waiting.
 const interruptTimeout = 5 * time.Second
 
-// interrupts has connected machines say what the changes of their pools interrupt. At most FanOut of each pool are asked: they are
-// alike.
+// interrupts asks connected machines what the changes would interrupt. It samples at most FanOut machines of each pool.
 func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state.Snapshot, changes []*provisionrv1.Change) {
 	ctx, cancel := context.WithTimeout(ctx, interruptTimeout)
 	defer cancel()
 	connected, _ := s.Agents.Connected()
-	var told map[string]telling
+	var history map[string]rolloutHistory
 	for _, c := range changes {
 		if c.Kind != "Pool" || c.Action != actionUpdate {
 			continue
@@ -37,7 +36,7 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 		for _, t := range targets(after, pool) {
 			switch {
 			case t.plan.Error != "" || t.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY:
-				// It is replaced, or serves nobody.
+				// It will be replaced, or is not in service.
 			case auth.FromContext(ctx).RoleOn(c.Name) < provisionrv1.Role_ROLE_OPERATOR:
 				e.silent(t.plan.Machine, "previewing a manifest on machines requires the operator role")
 			case !connected[t.plan.Id]:
@@ -56,20 +55,21 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 		for _, m := range asked {
 			e.add(plans[m.GetMetadata().GetName()])
 		}
-		if told == nil {
-			told = tellings(snapshot)
+		if history == nil {
+			history = rolloutHistories(snapshot)
 		}
-		c.Interrupts = e.lines(told[c.Name].turns)
+		c.Interrupts = e.lines(history[c.Name].turns)
 	}
 }
 
-// estimate gathers what machines say that a change interrupts.
+// estimate collects the interruptions that machines predict.
 type estimate struct {
 	pool *provisionrv1.Pool
 	// order lists the interruptions in the order first reported; machines maps each to the affected machines.
 	order    []string
 	machines map[string][]string
-	// asked is how many answered, others how many were not asked, unknown who could not, the first one for why.
+	// asked counts the answers, and others the machines outside the sample. unknown lists those that could not answer, and why is the first
+	// reason.
 	asked, others int
 	unknown       []string
 	why           string
@@ -99,7 +99,7 @@ func (e *estimate) add(p *provisionrv1.MachinePlan) {
 	}
 }
 
-// lines says what is interrupted, on how many machines and in which order; turns are how long earlier ones took.
+// lines describes each interruption. turns are the durations of earlier turns.
 func (e *estimate) lines(turns []time.Duration) []string {
 	var out []string
 	for i, what := range e.order {
@@ -118,7 +118,7 @@ func (e *estimate) lines(turns []time.Duration) []string {
 	return out
 }
 
-// where says on how many machines, how many at a time, and how long that takes about.
+// where describes how many machines are affected, how many at a time, and the estimated duration.
 func (e *estimate) where(n int, turns []time.Duration) string {
 	text := ", on " + counted(n, "machine")
 	if e.others > 0 {

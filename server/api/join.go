@@ -24,12 +24,11 @@ type joinService struct {
 	*base
 }
 
-// maxAdmits bounds how often a wrapped data key is written again because another member was admitted meanwhile.
+// maxAdmits limits the attempts to wrap the data key, which conflict with concurrent joins.
 const maxAdmits = 5
 
-// Join admits a server that shows a join token. The token is used up in the log first, for this member only; a server
-// that was interrupted may call again with the same token and name. That there is a record with a data key is all that the
-// leader needs to add the member to Raft.
+// Join admits a server that presents a join token. The token is first bound to the member in the log, so an interrupted server can retry
+// with the same name. The leader adds the member to Raft once it has a record and a data key.
 func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*memberv1.JoinResponse, error) {
 	name := req.GetMember().GetMetadata().GetName()
 	key, err := pki.ParseCSR(req.GetCsr())
@@ -50,7 +49,7 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 	if id := (pki.ID{Cluster: snapshot.Cluster().GetId(), Kind: pki.Server, Name: name}); !id.Valid() {
 		return nil, errs.New(errs.Invalid, "cannot admit a member named %q: not a DNS label", name)
 	}
-	// Who calls is not known yet: the log says that it is the server that the token makes a member.
+	// The caller has no certificate yet, so the commands are attributed to the new member.
 	caller := &provisionrv1.Caller{Name: name, Kind: string(pki.Server)}
 	if err := s.useToken(ctx, caller, snapshot.JoinToken(req.TokenId), req); err != nil {
 		return nil, err
@@ -79,9 +78,8 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 	}, nil
 }
 
-// useToken uses the token up through the log, where it can be used for one member only. The secret is compared here first:
-// a stranger who has none must not be able to write to the log, nor learn the members' names. A member that exists already
-// is refused unless this token made it: else a token would let its bearer take over a member's name.
+// useToken binds the token to one member in the log. It checks the secret first, so that an unauthenticated caller can neither write to the
+// log nor learn member names. An existing name is refused unless this token created it, which prevents a takeover.
 func (s *joinService) useToken(ctx context.Context, caller *provisionrv1.Caller, token *raftlogv1.JoinToken, req *memberv1.JoinRequest) error {
 	sum := sha256.Sum256(req.Secret)
 	if subtle.ConstantTimeCompare(token.GetSecretSha256(), sum[:]) != 1 {
@@ -97,7 +95,7 @@ func (s *joinService) useToken(ctx context.Context, caller *provisionrv1.Caller,
 	return err
 }
 
-// admit wraps the data key for the member, again if another change of the key came in between.
+// admit wraps the data key for the member, and retries if the key changes concurrently.
 func (s *joinService) admit(ctx context.Context, caller *provisionrv1.Caller, name string, sealingKey []byte) error {
 	for range maxAdmits {
 		cmd, err := s.Authority.Admit(name, sealingKey)

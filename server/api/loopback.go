@@ -13,9 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// loopback is a grpc.ClientConnInterface whose server is in the same process: the gateway calls the services through
-// it. Calls run through the same interceptors as those from outside and keep their context, so that the caller's
-// session, which auth put there, arrives without ever being text that somebody could forge.
+// loopback is an in-process grpc.ClientConnInterface for the gateway. Calls pass the same interceptors as external ones and keep their
+// context, so the caller's session is never serialized and cannot be forged.
 type loopback struct {
 	chain   *chain
 	methods map[string]method
@@ -36,7 +35,7 @@ func newLoopback(c *chain) *loopback {
 	return &loopback{chain: c, methods: make(map[string]method), streams: make(map[string]stream)}
 }
 
-// RegisterService is for use before the first call.
+// RegisterService must be called before the first request.
 func (l *loopback) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	for _, m := range desc.Methods {
 		l.methods["/"+desc.ServiceName+"/"+m.MethodName] = method{impl, m}
@@ -46,7 +45,7 @@ func (l *loopback) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	}
 }
 
-// Invoke calls a method of one request and one answer.
+// Invoke calls a unary method.
 func (l *loopback) Invoke(ctx context.Context, name string, args, reply any, _ ...grpc.CallOption) error {
 	m, ok := l.methods[name]
 	if !ok {
@@ -89,7 +88,7 @@ func pass(to, from any) error {
 	return nil
 }
 
-// pipe is the client's end of a stream of answers. It holds no message: the server waits until each is taken.
+// pipe is the client's end of a server stream. It is unbuffered.
 type pipe struct {
 	ctx      context.Context
 	request  chan any

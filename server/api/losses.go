@@ -10,10 +10,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxLosses bounds the lines about one kind of thing that a change takes away.
+// maxLosses limits the lines about one kind of loss.
 const maxLosses = 50
 
-// listing is lines of which the first are kept.
+// listing collects up to maxLosses lines and counts the rest.
 type listing struct {
 	first []string
 	all   int
@@ -25,7 +25,7 @@ func (l *listing) add(format string, args ...any) {
 	}
 }
 
-// lines returns the lines, the last of which counts those that there is no room for.
+// lines returns the collected lines, followed by a count of the omitted ones.
 func (l *listing) lines(what string) []string {
 	if more := l.all - len(l.first); more > 0 {
 		return append(l.first, fmt.Sprintf("and %d more %s in the same way", more, what))
@@ -33,8 +33,7 @@ func (l *listing) lines(what string) []string {
 	return l.first
 }
 
-// losses says what a change of an object takes away beside machines, and what it opens: a manifest that leaves something out
-// means it, but a person may not.
+// losses lists what a change removes or exposes, apart from machines. An omission in a manifest takes effect even if it was unintended.
 func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object) []string {
 	switch {
 	case object.GetPool() != nil:
@@ -62,7 +61,7 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 
 func itself(s string) string { return s }
 
-// missing returns what was there by its key and is not any more.
+// missing returns the items of before whose key is not in after.
 func missing[T any](before, after []T, key func(T) string) []T {
 	kept := make(map[string]bool, len(after))
 	for _, item := range after {
@@ -71,7 +70,7 @@ func missing[T any](before, after []T, key func(T) string) []T {
 	return slices.DeleteFunc(slices.Clone(before), func(item T) bool { return kept[key(item)] })
 }
 
-// poolNames says which names a pool loses, and to whom.
+// poolNames lists the names that a pool loses, with their new owners.
 func poolNames(snapshot, after *state.Snapshot, was *provisionrv1.Pool) []string {
 	var lost listing
 	for n := range snapshot.PoolNames(was) {
@@ -80,7 +79,7 @@ func poolNames(snapshot, after *state.Snapshot, was *provisionrv1.Pool) []string
 	return lost.lines("names")
 }
 
-// zoneNames says which names a zone loses.
+// zoneNames lists the names that a zone loses.
 func zoneNames(snapshot, after *state.Snapshot, was, is *provisionrv1.Zone) []string {
 	name := is.GetMetadata().GetName()
 	if domain := was.GetSpec().GetDomain(); domain != is.GetSpec().GetDomain() {

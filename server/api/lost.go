@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// answerTimeout bounds the wait for a provider that is said to be lost.
+// answerTimeout limits the check that a provider is really unreachable.
 const answerTimeout = 10 * time.Second
 
 // LoseProvider gives up the machines of a provider that does not answer.
@@ -44,8 +44,8 @@ func loseMachines(provider string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: provider}}}
 }
 
-// silent returns why a provider does not answer, or nil where it does. One that names a machine does, however slow or broken its
-// list is: what is given up is deleted once it answers.
+// silent returns an error if a provider does not answer. One listed machine counts as an answer, because abandoned machines are deleted as
+// soon as the provider lists them.
 func (s *infraService) silent(ctx context.Context, name string) error {
 	p, err := s.Providers.Provider(name)
 	if err != nil {
@@ -59,7 +59,7 @@ func (s *infraService) silent(ctx context.Context, name string) error {
 	return ctx.Err()
 }
 
-// machinesAt are the slots whose machines a provider was asked for, in order.
+// machinesAt returns the sorted slots of a provider's launched machines.
 func machinesAt(snapshot *state.Snapshot, provider string) []string {
 	var slots []string
 	for m := range snapshot.Machines() {
@@ -82,8 +82,8 @@ func ownedBy(snapshot *state.Snapshot, member string) []string {
 	return names
 }
 
-// keepsOwner refuses to remove a member without which machines or pools are cut off from their provider.
-func keepsOwner(snapshot *state.Snapshot, member string) error {
+// checkNotOwner refuses to remove a member that owns a provider with machines or pools.
+func checkNotOwner(snapshot *state.Snapshot, member string) error {
 	var lost []string
 	for _, name := range ownedBy(snapshot, member) {
 		machines := machinesAt(snapshot, name)
@@ -104,7 +104,7 @@ func keepsOwner(snapshot *state.Snapshot, member string) error {
 		WithHint("delete the pools or move them to another provider first; `provisionr cluster remove-member %s --abandon` gives up the machines and their disks", member)
 }
 
-// few names at most maxNamed.
+// few joins up to maxNamed names and counts the rest.
 func few(names []string) string {
 	switch {
 	case len(names) == 0:

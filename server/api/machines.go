@@ -48,7 +48,7 @@ func (s *machineService) find(ctx context.Context, c provisionrv1.Consistency, n
 }
 
 func (s *machineService) DeleteMachine(ctx context.Context, req *provisionrv1.DeleteMachineRequest) (*provisionrv1.WriteResponse, error) {
-	// A name is resolved once, here: by the time of the commit it might be its replacement's.
+	// Commit the id, because the name could pass to a replacement in the meantime.
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
 		return nil, err

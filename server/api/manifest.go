@@ -47,7 +47,7 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 		return nil, err
 	}
 	changes := plan(snapshot, after, objects)
-	// Why it cannot be is in the changes.
+	// The changes carry the errors.
 	_ = s.ask(ctx, snapshot, objects, changes)
 	s.interrupts(ctx, snapshot, after, changes)
 	return &provisionrv1.PlanResponse{Changes: changes, Version: snapshot.Version()}, nil
@@ -74,7 +74,7 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	cmd := applyObjects(snapshot, req.Objects)
 	after, refused := s.Future(auth.CallerOf(ctx), cmd)
 	if refused != nil {
-		// What is refused is still proposed: a request that was applied before is answered as it was then.
+		// Propose it anyway, so that a repeated request gets its original result.
 		after = snapshot
 	}
 	changes := plan(snapshot, after, objects)
@@ -83,7 +83,7 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 			return nil, err
 		}
 	}
-	// So is nothing to change: a precondition may fail, and a request id must be remembered.
+	// Propose even if nothing changes: a precondition may fail, and the request id must be remembered.
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: cmd}})
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 	return out
 }
 
-// prepare fills in defaults and checks objects by all rules that need no state. The objects are the request's own.
+// prepare fills in defaults in place, and runs the validation that needs no state.
 func prepare(objects []*provisionrv1.Object) error {
 	for _, o := range objects {
 		spec.Default(o)
@@ -148,8 +148,7 @@ func prepare(objects []*provisionrv1.Object) error {
 	return spec.ValidateAll(objects, spec.Options{})
 }
 
-// admit checks objects against the snapshot as far as that is not for the log to decide. It returns them with the sizes that
-// pools have where a manifest leaves them.
+// admit completes objects from the snapshot and runs the validation that the FSM does not. The result has the pools' effective sizes.
 func admit(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
 	if err := own(snapshot, objects); err != nil {
 		return nil, err
@@ -199,7 +198,7 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 	return objects, nil
 }
 
-// plan says what applying the objects changes between two snapshots.
+// plan describes the effect of applying the objects, given the states before and after.
 func plan(snapshot, after *state.Snapshot, objects []*provisionrv1.Object) []*provisionrv1.Change {
 	var changes []*provisionrv1.Change
 	for _, o := range objects {
@@ -227,18 +226,18 @@ func plan(snapshot, after *state.Snapshot, objects []*provisionrv1.Object) []*pr
 	return changes
 }
 
-// knownIn reports whether there is an object of a manifest's kind, as Pool.
+// knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
 func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
 	return func(kind, name string) bool {
 		if kind == "Zone" {
-			// Its records, which may be many, would be decoded each time that something refers to it.
+			// Avoid decoding the zone's records for every reference.
 			return snapshot.Zone(name) != nil
 		}
 		return present(snapshot, kind, name) != nil
 	}
 }
 
-// present returns the object of a manifest's kind, as Pool, or nil.
+// present returns a stored object, or nil. Kinds are spelled as in manifests.
 func present(snapshot *state.Snapshot, kind, name string) *provisionrv1.Object {
 	switch kind {
 	case "Pool":
@@ -261,7 +260,7 @@ func present(snapshot *state.Snapshot, kind, name string) *provisionrv1.Object {
 	return nil
 }
 
-// changedFields lists what a user changes: what others have added to the present object does not count.
+// changedFields lists the user's changes, ignoring the values that a provider added.
 func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChange {
 	if n := before.GetNetwork(); n.GetWritten() != nil {
 		n = proto.CloneOf(n)
@@ -271,7 +270,7 @@ func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChan
 	return spec.Diff(before, after)
 }
 
-// object wraps a row; no row gives no object.
+// object wraps a row, or returns nil for a nil row.
 func object[T comparable](row T) *provisionrv1.Object {
 	var none T
 	if row == none {

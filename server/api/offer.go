@@ -19,23 +19,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Bounds of the questions that a plan asks of providers.
 const (
-	// askTimeout bounds the questions about one pool.
+	// askTimeout limits the provider calls for one pool.
 	askTimeout = 15 * time.Second
-	// maxAsked bounds how many pools are asked about at a time.
+	// maxAsked limits the concurrent inquiries.
 	maxAsked = 8
 )
 
 // Providers finds providers wherever they run.
 type Providers interface {
 	Provider(name string) (provider.Provider, error)
-	// Trial returns the provider that an object which is not applied yet would make. It fails, with an error of kind
-	// Unsupported, where making it would act on a host.
+	// Trial builds a provider from an object that is not applied yet. It fails with kind Unsupported if that would change a host.
 	Trial(object *provisionrv1.Provider) (provider.Provider, error)
 }
 
-// inquiry is one pool that a provider is asked about, or one network alone.
+// inquiry checks one pool, or one network without a pool, with its provider.
 type inquiry struct {
 	base     *base
 	snapshot *state.Snapshot
@@ -45,14 +43,14 @@ type inquiry struct {
 	change  *provisionrv1.Change
 	// grows is set if machines will be launched.
 	grows bool
-	// alone is the network that no pool asks about; completed is what the provider has made of the network.
+	// alone is the network if there is no pool. completed is the network with the provider's values filled in.
 	alone, completed *provisionrv1.Network
-	// kinds of the errors, as those of change.
+	// kinds holds the kind of each entry in change.Errors.
 	kinds []errs.Kind
 }
 
-// ask has providers say what the changes of pools come to, and returns why they cannot be, if so. Providers that do not
-// answer become warnings.
+// ask adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
+// warning.
 func (b *base) ask(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) error {
 	var asked []*inquiry
 	for i, o := range objects {
@@ -76,16 +74,16 @@ func (b *base) ask(ctx context.Context, snapshot *state.Snapshot, objects []*pro
 		})
 	}
 	running.Wait()
-	b.apart(ctx, snapshot, objects, asked)
+	b.checkOverlaps(ctx, snapshot, objects, asked)
 	return refusal(asked)
 }
 
-// launches reports whether a line of a plan says that a machine is made. What a long plan leaves out counts as one.
+// launches reports whether a line of a plan launches a machine. The summary line of a truncated plan counts as one.
 func launches(line string) bool {
 	return strings.HasPrefix(line, "create ") || strings.HasPrefix(line, "replace ") || strings.HasPrefix(line, "and ")
 }
 
-// refusal is what apply answers where a provider cannot do what a plan says.
+// refusal combines the providers' rejections into one error, or returns nil.
 func refusal(asked []*inquiry) error {
 	var texts []string
 	kind := errs.Exhausted
@@ -138,7 +136,7 @@ func (q *inquiry) run(ctx context.Context) {
 	}
 	q.userData(network, p.Capabilities())
 	if spec.Cloud(q.kind(name)) {
-		// Clouds only look, and complete what the manifest leaves to them.
+		// For clouds, EnsureNetwork is read-only.
 		network, err = completed(ctx, p, network)
 		if err != nil {
 			q.recordProviderError(name, "network "+network.GetMetadata().GetName(), err)
@@ -150,7 +148,7 @@ func (q *inquiry) run(ctx context.Context) {
 	q.firewall(ctx, p, name, network)
 }
 
-// provider returns the one that the manifest has, if it changes it, else the one that runs.
+// provider returns the running provider, or a trial one if the manifest changes it.
 func (q *inquiry) provider(name string) (provider.Provider, error) {
 	for _, o := range q.objects {
 		if p := o.GetProvider(); p.GetMetadata().GetName() == name && !proto.Equal(p.GetSpec(), q.snapshot.Provider(name).GetSpec()) {
@@ -160,7 +158,7 @@ func (q *inquiry) provider(name string) (provider.Provider, error) {
 	return q.base.Providers.Provider(name)
 }
 
-// kind is that of the provider, as the manifest or the state has it.
+// kind returns a provider's kind, from the manifest or else from the state.
 func (q *inquiry) kind(name string) string {
 	for _, o := range q.objects {
 		if p := o.GetProvider(); p.GetMetadata().GetName() == name {
@@ -170,7 +168,7 @@ func (q *inquiry) kind(name string) string {
 	return spec.ProviderKind(q.snapshot.Provider(name))
 }
 
-// network returns that of the pool's machines: the manifest's own objects come before those of the state.
+// network returns the pool's network, from the manifest or else from the state.
 func (q *inquiry) network() *provisionrv1.Network {
 	named := q.pool.GetSpec().GetNetwork()
 	var first *provisionrv1.Network
@@ -251,7 +249,7 @@ func (q *inquiry) recordProviderError(name, what string, err error) {
 	case errs.Is(err, errs.Unsupported):
 		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
 	case kind == provider.Unauthorized && q.alone != nil:
-		q.warn("provider %s: %s", name, err) // the servers may get their credentials later; machines are not made yet
+		q.warn("provider %s: %s", name, err) // No machine is launched yet, and the servers may get credentials later.
 	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:
 		q.fail(errs.Invalid, "provider %s: %s", name, err)
 	case kind == provider.QuotaExceeded && q.grows:
@@ -265,7 +263,7 @@ func (q *inquiry) recordProviderError(name, what string, err error) {
 	}
 }
 
-// choiceLines tell the choices for people: each property once, in order of preference.
+// choiceLines describes the choices with one line per property, in order of preference.
 func choiceLines(choices []*provisionrv1.Choice) []string {
 	var lines []string
 	line := func(what, between string, text func(*provisionrv1.Choice) string) {
@@ -306,7 +304,7 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 	return lines
 }
 
-// named writes a name with the id behind it, where they differ.
+// named returns "name (id)", or just one if they are equal or the other is empty.
 func named(name, id string) string {
 	switch {
 	case name == "" || name == id:
@@ -326,7 +324,7 @@ func usableAddress(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
 	return !a.Is4() || cidr.Contains(a.Next()) || cidr.Bits() > 30
 }
 
-// kindOf is the kind of a machine's provider, as static.
+// kindOf returns the kind of a machine's provider, such as "static".
 func kindOf(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	return spec.ProviderKind(snapshot.Provider(m.GetSpec().GetProvider()))
 }

@@ -18,14 +18,14 @@ import (
 const (
 	defaultPreviewTimeout = 30 * time.Second
 	maxPreviewTimeout     = 10 * time.Minute
-	// maxResources bounds the resources named of one machine, maxDiff the octets of one of their texts.
+	// maxResources limits the resources listed for one machine, and maxDiff each of their texts in bytes.
 	maxResources = 1000
 	maxDiff      = 4 << 10
-	// maxPreviews bounds the texts of one answer, in octets; beyond them resources are counted.
+	// maxPreviews limits all texts of one response, in bytes. Further resources are only counted.
 	maxPreviews = 16 << 20
 )
 
-// PlanMachines has the machines compare themselves with the state as it is, or as it would be after Apply.
+// PlanMachines asks machines how they differ from their desired state, either the current one or the one after Apply.
 func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.PlanMachinesRequest) (*provisionrv1.PlanMachinesResponse, error) {
 	timeout, err := bounded("timeout", req.Timeout, defaultPreviewTimeout, maxPreviewTimeout)
 	if err != nil {
@@ -67,8 +67,7 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 	return resp, ctx.Err()
 }
 
-// future is the state after the objects were applied. What a machine has where an object could name it is shown as a
-// difference, so only who may read all that a machine has may ask.
+// future returns the state after applying the objects. It needs the role operator, because a diff can reveal any file on a machine.
 func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) (*state.Snapshot, error) {
 	caller := auth.CallerOf(ctx)
 	if withinGrants(ctx, snapshot, objects) != nil {
@@ -81,7 +80,7 @@ func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, 
 	return s.Future(caller, applyObjects(snapshot, objects))
 }
 
-// previewed are the pools that an answer is about, by name.
+// previewed returns the pools that a request covers.
 func previewed(after *state.Snapshot, req *provisionrv1.PlanMachinesRequest) ([]*provisionrv1.Pool, error) {
 	if req.Pool != "" {
 		pool := after.Pool(req.Pool)
@@ -156,7 +155,7 @@ func targets(after *state.Snapshot, pool *provisionrv1.Pool) []target {
 	return out
 }
 
-// preview asks one machine and completes its plan. The room is what the answer may still hold, in octets.
+// preview asks one machine and completes its plan. room is the space left in the response, in bytes.
 func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p *provisionrv1.MachinePlan, room *atomic.Int64) {
 	wanted, err := s.Preview(after, p.Id)
 	var answer *agentv1.Answer
@@ -164,16 +163,15 @@ func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p 
 		answer, err = s.Agents.Ask(ctx, p.Id, &agentv1.Ask{Kind: &agentv1.Ask_Preview{Preview: wanted}})
 	}
 	if err != nil {
-		p.Error = explained(err)
+		p.Error = withHint(err)
 		return
 	}
 	p.Checked = answer.GetPreview().GetChecked()
-	p.Resources = bring(answer.GetPreview().GetDifferences(), room)
+	p.Resources = resourcePlans(answer.GetPreview().GetDifferences(), room)
 }
 
-// bring copies what a machine said, as far as there is room. That is looked at while machines answer: thousands could say more
-// than there is memory for.
-func bring(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*provisionrv1.ResourcePlan) {
+// resourcePlans converts a machine's differences while there is room. The limit applies as answers arrive, because thousands could exhaust memory.
+func resourcePlans(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*provisionrv1.ResourcePlan) {
 	for i, d := range said {
 		r := &provisionrv1.ResourcePlan{
 			Resource: validTail(d.GetResource(), maxDiff), Diff: validHead(d.GetDiff(), maxDiff), Error: validHead(d.GetError(), maxDiff),
@@ -187,8 +185,8 @@ func bring(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*provision
 	return out
 }
 
-// explained is an error as one text, with its hint.
-func explained(err error) string {
+// withHint returns an error's message and hint.
+func withHint(err error) string {
 	if hint := errs.HintOf(err); hint != "" {
 		return err.Error() + " (" + hint + ")"
 	}

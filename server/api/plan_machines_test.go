@@ -172,12 +172,12 @@ func TestPlansAreBounded(t *testing.T) {
 	var room atomic.Int64
 	room.Store(250)
 	long := &agentv1.ResourceChange{Resource: "file//a", Diff: strings.Repeat("x", 100)}
-	first, second := bring([]*agentv1.ResourceChange{long, long}, &room), bring([]*agentv1.ResourceChange{long, long}, &room)
+	first, second := resourcePlans([]*agentv1.ResourceChange{long, long}, &room), resourcePlans([]*agentv1.ResourceChange{long, long}, &room)
 	if len(first) != 2 || len(first[1].Diff) != 100 || len(second) != 1 || second[0].Resource != "and 2 more: select a single pool to see more" || second[0].Diff != "" {
 		t.Errorf("%v, then %v", first, second)
 	}
 	room.Store(maxPreviews)
-	if many := bring(make([]*agentv1.ResourceChange, maxResources+7), &room); len(many) != maxResources+1 || !strings.HasPrefix(many[maxResources].Resource, "and 7 more") {
+	if many := resourcePlans(make([]*agentv1.ResourceChange, maxResources+7), &room); len(many) != maxResources+1 || !strings.HasPrefix(many[maxResources].Resource, "and 7 more") {
 		t.Errorf("%d resources", len(many))
 	}
 }

@@ -97,8 +97,8 @@ const (
 	maxVerifyTimeout     = 10 * time.Minute
 )
 
-// VerifyPool leaves out machines without a session; one that has a session and does not answer is an error, for the
-// matrix would show old proofs as if they were new.
+// VerifyPool skips machines without a session. It fails if a connected machine does not answer, because its old proofs would appear to be
+// new.
 func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPoolRequest) (*provisionrv1.ListProofsResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {

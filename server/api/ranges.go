@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// networks returns an inquiry for each network of the manifest that exists at a cloud and that no pool of it asks about.
+// networks returns an inquiry for each changed network that no pool's inquiry covers.
 func (b *base) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) []*inquiry {
 	var asked []*inquiry
 	for i, o := range objects {
@@ -39,9 +39,9 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 	}
 }
 
-// apart refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
+// checkOverlaps refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
 // reported the range, which would leave their machines waiting forever.
-func (b *base) apart(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, asked []*inquiry) {
+func (b *base) checkOverlaps(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, asked []*inquiry) {
 	for _, q := range asked {
 		n := q.completed
 		if n == nil || len(q.change.Errors) > 0 {

@@ -13,11 +13,11 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 )
 
-// rebootAsk bounds the wait for the agent's yes.
+// rebootAsk limits the wait for the agent to accept a reboot.
 const rebootAsk = 15 * time.Second
 
-// RebootMachine records the reboot and asks the machine for it. Where the answer is lost, the leader asks again until the
-// deadline: one boot is never asked for twice.
+// RebootMachine records a reboot and sends it to the agent. The leader repeats a lost request until the deadline; the boot id prevents a
+// second reboot.
 func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.RebootMachineRequest) (*provisionrv1.WriteResponse, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// RemoveMachine makes a pool smaller by the machine that a person names. The leader has it go like any other of a pool that shrinks.
+// RemoveMachine shrinks a pool by one specific machine, which drains as in any other resize.
 func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.RemoveMachineRequest) (*provisionrv1.RemoveMachineResponse, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
@@ -18,7 +18,7 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 	}
 	slot, pool := m.GetSpec().GetSlot(), s.State.Read().Pool(m.GetSpec().GetPool())
 	name, size := pool.GetMetadata().GetName(), pool.GetSpec().GetSize()
-	// A request that was applied before is answered as it was then.
+	// A repeated request must get its original result.
 	switch stays := state.Stays(pool, m.GetSpec().GetIndex()); {
 	case stays:
 		size--

@@ -8,9 +8,9 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// ReplaceMachine records that a person wants another machine in the place of one. The leader does it when its turn has come.
+// ReplaceMachine records a request to replace a machine. The leader carries it out in the machine's turn.
 func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.ReplaceMachineRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	// A name is resolved once, here: by the time of the commit it might be its replacement's.
+	// Commit the id, because the name could pass to a replacement in the meantime.
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
 		return nil, err

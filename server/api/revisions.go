@@ -13,8 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// revisions returns what is kept of a pool's generations, oldest first. The present one is among them also where the pool is
-// older than revisions are.
+// revisions returns a pool's stored revisions, oldest first. It includes the current one even if the pool predates revisions.
 func revisions(snapshot *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Revision {
 	all := slices.Collect(snapshot.Revisions(p.GetMetadata().GetName()))
 	generation := p.GetMetadata().GetGeneration()
@@ -44,7 +43,7 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: have[r.GetGeneration()],
 		}
 		if i > 0 {
-			info.Changes = kinds(fieldsBetween(all[i-1], r))
+			info.Changes = topLevelFields(fieldsBetween(all[i-1], r))
 		}
 		for _, earlier := range slices.Backward(all[:i]) {
 			if equalExceptSize(earlier.GetSpec(), r.GetSpec()) {
@@ -60,7 +59,7 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 
 // equalExceptSize reports whether two specs differ only in size.
 func equalExceptSize(a, b *provisionrv1.PoolSpec) bool {
-	return proto.Equal(onlySize(a, 0), onlySize(b, 0))
+	return proto.Equal(withSize(a, 0), withSize(b, 0))
 }
 
 func fieldsBetween(from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
@@ -70,8 +69,8 @@ func fieldsBetween(from, to *provisionrv1.Revision) []*provisionrv1.FieldChange 
 	return spec.Diff(as(from), as(to))
 }
 
-// kinds are the fields of a specification in which something differs, as files for spec.files[/etc/motd].content.
-func kinds(fields []*provisionrv1.FieldChange) []string {
+// topLevelFields returns the top-level spec fields that changed, such as "files" for spec.files[/etc/motd].content.
+func topLevelFields(fields []*provisionrv1.FieldChange) []string {
 	var out []string
 	for _, f := range fields {
 		name := strings.TrimPrefix(f.GetPath(), "spec.")
@@ -123,13 +122,13 @@ func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
 	return i, nil
 }
 
-// UndoRollout applies an earlier specification as a manifest would be, with all that a plan says of it.
+// UndoRollout plans or applies an earlier spec like a manifest.
 func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
 		return nil, err
 	}
-	to, err := undone(revisions(snapshot, p), req.To)
+	to, err := undoTarget(revisions(snapshot, p), req.To)
 	if err != nil {
 		return nil, err
 	}
@@ -162,9 +161,9 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	return resp, nil
 }
 
-// undone chooses the revision that undoes the newest: the one that is named, or the last that was proven and asks for something
-// else. Where the newest is not proven that is the last one proven: what is undone twice is undone once.
-func undone(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, error) {
+// undoTarget returns the revision to go back to: the named one, or the last proven one that differs. While an undo is still rolling out,
+// repeating it does not go back further.
+func undoTarget(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, error) {
 	present := all[len(all)-1]
 	pool, generation := present.GetPool(), present.GetGeneration()
 	changesNothing := func(r *provisionrv1.Revision) bool {

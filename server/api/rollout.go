@@ -25,13 +25,13 @@ func (s *rolloutService) ListRollouts(ctx context.Context, req *provisionrv1.Lis
 	return &provisionrv1.ListRolloutsResponse{Rollouts: Rollouts(snapshot), Version: snapshot.Version()}, nil
 }
 
-// Rollouts says of each pool how far its present generation is, and what it waits for.
+// Rollouts returns the rollout status of every pool that is not being deleted.
 func Rollouts(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
 	var out []*provisionrv1.RolloutStatus
-	told := tellings(snapshot)
+	history := rolloutHistories(snapshot)
 	for p := range snapshot.Pools() {
 		if p.GetMetadata().GetDeleted() == nil {
-			out = append(out, rolloutStatus(snapshot, p, told, time.Now()))
+			out = append(out, rolloutStatus(snapshot, p, history, time.Now()))
 		}
 	}
 	return out
@@ -42,10 +42,10 @@ func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRo
 	if err != nil {
 		return nil, err
 	}
-	return rolloutStatus(snapshot, p, tellings(snapshot), time.Now()), nil
+	return rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now()), nil
 }
 
-// pool returns a pool that can be steered. A generation that is not 0 must be its present one.
+// pool returns a pool that is not being deleted. A nonzero generation must match the current one.
 func (s *rolloutService) pool(ctx context.Context, c provisionrv1.Consistency, name string, generation uint64) (*state.Snapshot, *provisionrv1.Pool, error) {
 	snapshot, err := s.read(ctx, c)
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *rolloutService) pool(ctx context.Context, c provisionrv1.Consistency, n
 	return snapshot, p, nil
 }
 
-// steer commits what is set of a command and answers what is so then.
+// steer commits a command and responds with the formatted message.
 func (s *rolloutService) steer(ctx context.Context, requestID string, c *raftlogv1.SteerRollout, format string, args ...any) (*provisionrv1.SteerRolloutResponse, error) {
 	version, err := s.write(ctx, requestID, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: c}})
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if snapshot.Cluster().GetPaused() != "" {
 		still = "; the cluster-wide pause still applies: end it with `provisionr rollout resume --all`"
 	}
-	status := rolloutStatus(snapshot, p, tellings(snapshot), time.Now())
+	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
 	switch {
 	case req.AtOnce && r.GetAtOnce() == generation:
 		return noChangeResponse(snapshot, "all machines of pool %s are already applying generation %d at once", req.Pool, generation)
@@ -155,7 +155,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 		return s.steer(ctx, req.RequestId, c, "retrying generation %d of pool %s; it was halted: %s%s", generation, req.Pool, r.GetHalted(), still)
 	case c.Paused != nil:
 		return s.steer(ctx, req.RequestId, c, "pool %s is resumed; it was paused: %s%s", req.Pool, r.GetPaused(), still)
-	case asksForYes(p, status):
+	case awaitsApproval(p, status):
 		c.Approved = true
 		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s", generation, req.Pool, still)
 	}
@@ -202,7 +202,7 @@ func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.Abo
 	if halted := p.GetRollout().GetHalted(); halted != "" {
 		return noChangeResponse(snapshot, "generation %d of pool %s is already halted: %s", generation, req.Pool, halted)
 	}
-	status := rolloutStatus(snapshot, p, tellings(snapshot), time.Now())
+	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
 	if status.State == rolloutDone {
 		return nil, errs.New(errs.Conflict, "cannot halt generation %d of pool %s: it is on all machines already", generation, req.Pool).
 			WithHint("`provisionr rollout undo %s` rolls it back", req.Pool)

@@ -33,8 +33,8 @@ const (
 	machineFailing  = "failing"
 )
 
-// rolloutStatus says how far a pool's present generation is, why it does not go on where it does not, and what a person can do.
-func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, told map[string]telling, now time.Time) *provisionrv1.RolloutStatus {
+// rolloutStatus describes a rollout's progress, what blocks it, and what an operator can do.
+func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[string]rolloutHistory, now time.Time) *provisionrv1.RolloutStatus {
 	name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
 	present := snapshot.Revision(name, generation)
 	out := &provisionrv1.RolloutStatus{
@@ -48,18 +48,18 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, told map[stri
 			continue
 		}
 		line := machineInRollout(snapshot, p, m)
-		if words := told[name].words[line.GetId()]; line.GetState() == machineFailing && words != "" && !strings.Contains(line.GetReason(), quotes) {
-			line.Reason = words // An agent that tries again has less to say.
+		if words := history[name].words[line.GetId()]; line.GetState() == machineFailing && words != "" && !strings.Contains(line.GetReason(), journalMarker) {
+			line.Reason = words // During a retry, the agent's message lacks the journal.
 		}
 		out.Machines = append(out.Machines, line)
 		if line.State == machineProven && state.Stays(p, slot.GetIndex()) {
 			out.Done++
 		}
 	}
-	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), told: told[name], all: told[""]}
-	changed := asChanged(snapshot, p, now)
+	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
+	changed := rolloutInput(snapshot, p, now)
 	if n, _ := e.in(machineWaiting); n > 0 {
-		// Why they have no turn matters more than why others do not have the generation yet.
+		// Explain the wait for a turn rather than the wait for the next wave.
 		changed.Settled = changed.Generation
 	}
 	e.plan = changed.Plan(now)
@@ -67,7 +67,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, told map[stri
 	return out
 }
 
-// machineInRollout says what a machine has, does and waits for.
+// machineInRollout returns one machine's state in a rollout.
 func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.RolloutMachine {
 	s, generation := m.GetStatus(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.RolloutMachine{
@@ -118,10 +118,10 @@ func firstFailedProof(snapshot *state.Snapshot, p *provisionrv1.Pool, id string)
 	return ""
 }
 
-// replacement begins the interruption of a machine that is to be replaced.
+// replacement prefixes the interruption of a machine that needs replacing.
 const replacement = "replacement: "
 
-// interruption says what a machine that serves needs a turn for.
+// interruption returns why a machine needs a turn, or "".
 func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	if why := cmp.Or(s.GetReplace(), state.Outdated(snapshot.PoolAt(p, state.Wanted(p, m)), m)); why != "" {
@@ -136,15 +136,15 @@ func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv
 	return ""
 }
 
-// explainer finds the one reason that matters, and what to do about it.
+// explainer picks the most relevant reason for a rollout's state, and its remedies.
 type explainer struct {
 	*provisionrv1.RolloutStatus
 	pool *provisionrv1.Pool
 	plan change.Plan
-	// paused says who paused all pools.
+	// paused is the reason of the cluster-wide pause, if any.
 	paused string
-	// told summarizes the events about this pool; all summarizes those about all pools.
-	told, all telling
+	// history summarizes the events about this pool; all summarizes those about all pools.
+	history, all rolloutHistory
 }
 
 func (e *explainer) remedy(effect, command string, args ...any) {
@@ -181,7 +181,7 @@ func (e *explainer) explain() {
 	case r.GetHalted() != "":
 		e.halted()
 	case r.GetPaused() != "":
-		e.is(rolloutPaused, r.GetPaused(), e.told.paused)
+		e.is(rolloutPaused, r.GetPaused(), e.history.paused)
 		e.Next = nothing
 		e.remedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
 	case e.paused != "":
@@ -199,7 +199,7 @@ func (e *explainer) explain() {
 		e.Next = "the machine is repaired or replaced; then " + e.following(waiting+held)
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
 		e.remedy("replaces the machine", "provisionr machine replace %s", broken.GetMachine())
-	case asksForYes(e.pool, e.RolloutStatus):
+	case awaitsApproval(e.pool, e.RolloutStatus):
 		e.is(rolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, counted(int(e.Done), "machine")), e.provenLast())
 		e.Asks = true
 		e.Next = "nothing until you act"
@@ -224,15 +224,15 @@ func (e *explainer) explain() {
 	}
 }
 
-// asksForYes says whether the first machines are proven and a person is to let the others follow.
-func asksForYes(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
+// awaitsApproval reports whether the first wave is proven and the rollout is waiting for approval.
+func awaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
 	return p.GetSpec().GetRollout().GetPause() && r.Settled != r.Generation && p.GetRollout().GetApproved() != r.Generation &&
 		!slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool {
 			return m.GetWanted() == r.Generation && m.GetState() != machineProven
 		}) && r.Done > 0
 }
 
-// begins returns the machine that has the next turn in a moment, if one has.
+// begins returns the machine that is about to get a turn, or nil.
 func (e *explainer) begins() *provisionrv1.RolloutMachine {
 	for _, step := range e.plan.Steps {
 		for _, m := range e.Machines {
@@ -244,7 +244,7 @@ func (e *explainer) begins() *provisionrv1.RolloutMachine {
 	return nil
 }
 
-// provenLast is when the last of the machines that have the present generation was proven.
+// provenLast returns when the current generation was last proven on a machine.
 func (e *explainer) provenLast() *timestamppb.Timestamp {
 	var last *timestamppb.Timestamp
 	for _, m := range e.Machines {
@@ -265,9 +265,9 @@ func (e *explainer) following(n int) string {
 	return fmt.Sprintf("%d more machines follow, as many at a time as the pool's safety allows", n)
 }
 
-// halted says what is so, and the ways out.
+// halted explains a halted rollout.
 func (e *explainer) halted() {
-	e.is(rolloutHalted, e.pool.GetRollout().GetHalted(), e.told.halted)
+	e.is(rolloutHalted, e.pool.GetRollout().GetHalted(), e.history.halted)
 	e.Next = nothing
 	var others []string
 	for _, m := range e.Machines {

@@ -12,9 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// asChanged builds package change's view of a pool from the state alone, so any server can explain what the leader waits for. The
+// rolloutInput builds package change's view of a pool from the state alone, so any server can explain what the leader waits for. The
 // machines' latest proofs stand in for the checks that the leader repeats before each turn.
-func asChanged(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) change.Pool {
+func rolloutInput(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) change.Pool {
 	out := change.Of(snapshot, p)
 	out.Health = change.Health{At: now, Why: state.PoolHealth(snapshot, p)}
 	for slot := range snapshot.SlotsOf(out.Name) {
@@ -32,7 +32,7 @@ func asChanged(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) ch
 				s.Want = change.Want{Kind: change.InPlace, Reason: interrupts}
 				s.Busy = state.MayBeBusy(m) && !strings.HasPrefix(interrupts, replacement)
 			}
-			s.Right = s.Ready && s.Want.Kind == change.Nothing && s.Proven == s.Wanted && !s.Away && !status.GetAgent().GetFailed()
+			s.UpToDate = s.Ready && s.Want.Kind == change.Nothing && s.Proven == s.Wanted && !s.Away && !status.GetAgent().GetFailed()
 			if line.GetState() == machineFailing {
 				s.Failing, s.Since = line.GetReason(), now
 			}
@@ -43,24 +43,24 @@ func asChanged(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) ch
 	return out
 }
 
-// telling summarizes the events of a pool's rollout.
-type telling struct {
+// rolloutHistory summarizes the events of a pool's rollout.
+type rolloutHistory struct {
 	paused, halted *timestamppb.Timestamp
-	// turns are how long the last ones took.
+	// turns holds the durations of the latest turns.
 	turns []time.Duration
-	// words are what services last said before they failed, by machine, while it has not been ready since.
+	// words holds each machine's latest service failure with its journal, until the machine is ready or gets a turn.
 	words map[string]string
 }
 
-// quotes is in the message of a service that does not start, before the end of its journal.
-const quotes = "its journal says: "
+// journalMarker precedes the journal excerpt in the message of a service that fails to start.
+const journalMarker = "its journal says: "
 
 // maxTurns bounds the turns that are remembered of a pool.
 const maxTurns = 100
 
-// tellings reads all events once, and returns what they tell by pool; the empty name is for all pools together.
-func tellings(snapshot *state.Snapshot) map[string]telling {
-	out, begun := map[string]telling{}, map[string]time.Time{}
+// rolloutHistories summarizes the events by pool. Cluster-wide events have the empty name.
+func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
+	out, begun := map[string]rolloutHistory{}, map[string]time.Time{}
 	for e := range snapshot.Events(0) {
 		t := out[e.GetPool()]
 		switch e.GetReason() {
@@ -69,8 +69,8 @@ func tellings(snapshot *state.Snapshot) map[string]telling {
 		case "RolloutHalted":
 			t.halted = e.GetTime()
 		case "ResourceFailed":
-			delete(begun, e.GetMachine()) // How long a failure lasts says nothing of the next change.
-			if !strings.Contains(e.GetMessage(), quotes) {
+			delete(begun, e.GetMachine()) // A failed turn does not predict the duration of the next.
+			if !strings.Contains(e.GetMessage(), journalMarker) {
 				continue
 			}
 			if t.words == nil {

@@ -24,7 +24,7 @@ func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSs
 		return nil, err
 	}
 	caller := auth.CallerOf(ctx)
-	// What a credential gives must not outlive it.
+	// The certificate must not outlive the caller's credential.
 	if s := auth.FromContext(ctx); s != nil && !s.Expires.IsZero() {
 		if ttl = min(ttl, time.Until(s.Expires)); ttl <= 0 {
 			return nil, errs.New(errs.Unauthenticated, "cannot certify a key: your credential has expired")
@@ -34,7 +34,7 @@ func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSs
 	if err != nil {
 		return nil, err
 	}
-	// What sshd logs is the serial: this line says whose it is.
+	// sshd logs only the serial, so record whose it is.
 	s.Logger.LogAttrs(ctx, slog.LevelInfo, "key certified for ssh", slog.String("caller", caller.GetName()), slog.Uint64("serial", signed.Serial),
 		slog.Any("principals", signed.Principals), slog.Time("expires", signed.Expires))
 	return &provisionrv1.SignSshKeyResponse{
@@ -42,7 +42,7 @@ func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSs
 	}, nil
 }
 
-// sshPrincipals are the caller's name and the roles that it has and that accounts are made for.
+// sshPrincipals returns the caller's name and those of its roles that can log in.
 func sshPrincipals(caller *provisionrv1.Caller) []string {
 	principals := []string{caller.GetName()}
 	if caller.GetRole() >= provisionrv1.Role_ROLE_OPERATOR {

@@ -29,8 +29,8 @@ const (
 	upgradeFailed  = "failed"
 )
 
-// UpgradeAgents upgrades pools side by side, and the machines of each one after the other. After the first that fails no
-// other is begun: that one machine fails is a message of the stream, not the call's error.
+// UpgradeAgents upgrades pools concurrently, one machine of each at a time, and starts no more after a failure. That failure is a message,
+// not an error of the call.
 func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, stream grpc.ServerStreamingServer[provisionrv1.UpgradeAgentsResponse]) error {
 	timeout, err := bounded("timeout", req.Timeout, defaultUpgradeTimeout, maxUpgradeTimeout)
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 			if r.State == upgradeFailed {
 				stop.Store(true)
 			}
-			// An error of the stream itself has reached the sender already.
+			// The sender handles stream errors.
 			_ = out.send(r)
 		}
 	})
@@ -79,7 +79,7 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout time.Duration) *provisionrv1.UpgradeAgentsResponse {
 	r := &provisionrv1.UpgradeAgentsResponse{Machine: slot, State: upgradeFailed}
 	fail := func(err error) *provisionrv1.UpgradeAgentsResponse {
-		r.Version, r.Error = s.State.Read().Machine(id).GetStatus().GetAgent().GetVersion(), explained(err)
+		r.Version, r.Error = s.State.Read().Machine(id).GetStatus().GetAgent().GetVersion(), withHint(err)
 		return r
 	}
 	m := s.State.Read().Machine(id)
@@ -103,7 +103,7 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		changed := s.State.Watch(state.TableMachines, state.TableEvents)
 		now := s.State.Read()
 		m := now.Machine(id)
-		switch why := takenBack(now, id, asked); {
+		switch why := rollbackReason(now, id, asked); {
 		case m == nil || !living(m):
 			return fail(errs.New(errs.Conflict, "the machine was deleted meanwhile"))
 		case runs(m, program, s.Version):
@@ -121,9 +121,8 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 	}
 }
 
-// takenBack returns why an upgrade ended with the old agent, which says so in an event once it is back; "" where none did after a
-// log index.
-func takenBack(now *state.Snapshot, id string, after uint64) string {
+// rollbackReason returns the reason that an agent reported for rolling an upgrade back after a log index, or "".
+func rollbackReason(now *state.Snapshot, id string, after uint64) string {
 	for e := range now.Events(after) {
 		if resource, why, _ := strings.Cut(e.GetMessage(), ": "); e.GetMachine() == id && strings.HasPrefix(resource, "agent/upgrade ") {
 			return why
@@ -132,7 +131,7 @@ func takenBack(now *state.Snapshot, id string, after uint64) string {
 	return ""
 }
 
-// runs says whether a machine's agent is a program. An agent that does not tell its program is known by its version.
+// runs reports whether a machine's agent is the given binary. It compares versions if the agent reports no hash.
 func runs(m *provisionrv1.Machine, program []byte, version string) bool {
 	agent := m.GetStatus().GetAgent()
 	if known := agent.GetProgram(); known != "" {

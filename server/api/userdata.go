@@ -13,14 +13,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Stand-ins of the length of the real ones: ids of machines, and tokens of 32 bytes in base64url without padding.
+// Placeholders with the real lengths of a machine id and a token (32 bytes in unpadded base64url).
 const (
 	anyMachine = "m-aaaaaaaaaaaaaaaa"
 	tokenBytes = 43
 )
 
-// userData checks that the pool's machines can reach a server by what their user-data says, and that it is no larger than the
-// provider takes. It differs from machine to machine by ids, names and tokens only, so one with the longest name stands for all.
+// userData checks that the pool's user-data names a reachable server and fits the provider's limit. Only ids, names and tokens differ
+// between machines, so it checks the one with the longest name.
 func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilities) {
 	if !q.grows {
 		return
@@ -49,7 +49,7 @@ func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilitie
 func seedOf(seed *provisionrv1.Seed, snapshot *state.Snapshot, pool *provisionrv1.Pool) cloudinit.Seed {
 	domain := snapshot.Zone(snapshot.ZoneName(pool)).GetSpec().GetDomain()
 	if domain == "" {
-		domain = "provisionr.internal" // its zone is in the manifest; a few bytes do not matter
+		domain = "provisionr.internal" // The zone is not applied yet, and a few bytes do not matter.
 	}
 	return cloudinit.Seed{
 		ClusterID: snapshot.Cluster().GetId(), MachineID: anyMachine, Attempt: 1,

@@ -20,7 +20,7 @@ type vpnService struct {
 	*base
 }
 
-// vpnKeepalive is how often, in seconds, a device shows itself to its peers: less than NAT forgets in.
+// vpnKeepalive is the interval of a device's keepalives in seconds. It is below common NAT timeouts.
 const vpnKeepalive = 25
 
 func (s *vpnService) ListVpns(ctx context.Context, req *provisionrv1.ListInfraRequest) (*provisionrv1.ListVpnsResponse, error) {
@@ -51,7 +51,7 @@ func (s *vpnService) DeleteVpn(ctx context.Context, req *provisionrv1.DeleteInfr
 	case req.Kind != "vpns":
 		return nil, errs.New(errs.Invalid, "cannot delete %q: kind must be vpns or vpn-peers", req.Kind)
 	case auth.CallerOf(ctx).GetRole() < provisionrv1.Role_ROLE_ADMIN:
-		// Whoever cannot make it cannot delete it.
+		// Deleting needs the same role as creating.
 		return nil, errs.New(errs.Denied, "cannot delete vpn %q: it needs the role admin", req.Name)
 	}
 	return s.written(ctx, req.RequestId, deleteObject(req.Kind, req.Name))
@@ -70,9 +70,8 @@ func (s *vpnService) GetVpnPeerConfig(ctx context.Context, req *provisionrv1.Get
 	return &provisionrv1.GetVpnPeerConfigResponse{Config: peerConfig(vpn, peer, s.VpnNodes(snapshot, vpn.GetMetadata().GetName(), req.Name))}, nil
 }
 
-// peerConfig writes the file for wg-quick(8) of a device. Its peers are the machines that it can begin a connection to; each
-// has, beside its own address and routes, those of the machines that are reached through it. Nothing is said of DNS: that the
-// device has already.
+// peerConfig renders a device's wg-quick(8) file. Its peers are the machines that it can dial, and a relay's AllowedIPs include the nodes
+// behind it. The device keeps its own DNS settings.
 func peerConfig(vpn *provisionrv1.Vpn, peer *provisionrv1.VpnPeer, nodes []*agentv1.VpnNode) string {
 	var b strings.Builder
 	cidr, _ := netip.ParsePrefix(vpn.GetSpec().GetCidr())
@@ -94,7 +93,7 @@ func peerConfig(vpn *provisionrv1.Vpn, peer *provisionrv1.VpnPeer, nodes []*agen
 	return b.String()
 }
 
-// ranges are what a node's packets may come from: its own address, then its routes.
+// ranges returns a node's address and routes, for AllowedIPs.
 func ranges(n *agentv1.VpnNode) []string {
 	var all []string
 	if addr, err := netip.ParseAddr(n.GetAddress()); err == nil {

@@ -18,10 +18,10 @@ type watchService struct {
 	*base
 }
 
-// watchPause is the least time between two looks at the state: each costs time in proportion to what is watched.
+// watchPause is the minimum time between two comparisons, whose cost grows with the number of watched objects.
 const watchPause = 100 * time.Millisecond
 
-// enterWatch counts a watch in; the caller must leave.
+// enterWatch counts a watch against the limit. The caller must call leave.
 func (b *base) enterWatch() (leave func(), err error) {
 	select {
 	case b.watches <- struct{}{}:
@@ -67,7 +67,7 @@ func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerS
 	}
 }
 
-// next waits for a change and lets more of them gather.
+// next waits for a change, then pauses to batch further ones.
 func next(ctx context.Context, changed <-chan struct{}) error {
 	select {
 	case <-changed:
@@ -84,13 +84,13 @@ func next(ctx context.Context, changed <-chan struct{}) error {
 
 type objectKey struct{ kind, name string }
 
-// seenObject is an object as it was at the last look.
+// seenObject is an object as of the previous comparison.
 type seenObject struct {
 	// Rows never change, so the same pointer means the same content. It is nil if the client's copy is out of date.
 	row    namedRow
 	status *provisionrv1.PoolStatus
 	pool   string
-	// sent says that the client may have the object.
+	// sent is set if the client may have the object.
 	sent bool
 }
 
@@ -210,7 +210,7 @@ func (w *watcher) sendChange(snapshot *state.Snapshot, k watchedKind, key object
 	return w.put(listed)
 }
 
-// sendEvents streams the events since the last look; at first, all that are kept.
+// sendEvents sends the events that have not been sent yet.
 func (w *watcher) sendEvents(snapshot *state.Snapshot, k watchedKind) error {
 	for e := range snapshot.Events(w.events) {
 		if w.pool != "" && e.GetPool() == "" || !w.visible(e.GetPool()) || !k.selector.Matches(e) {

@@ -10,16 +10,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// ZoneKeys has the DNSSEC keys of zones. Package zonekeys has the one.
+// ZoneKeys manages DNSSEC keys. Package zonekeys implements it.
 type ZoneKeys interface {
 	// List returns the keys of an origin, or of all for an empty one.
 	List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyInfo
-	// Roll returns the command that publishes a new key, Activate the one that has it sign.
+	// Roll returns the command that publishes a new key, and Activate the command that starts signing with it.
 	Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, error)
 	Activate(s *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error)
 }
 
-// noZoneKeys is what there is where no zone can be signed.
+// noZoneKeys is the ZoneKeys of a server that cannot sign zones.
 type noZoneKeys struct{}
 
 func (noZoneKeys) List(*state.Snapshot, string) []*provisionrv1.ZoneKeyInfo { return nil }
@@ -64,7 +64,7 @@ func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.Ac
 	return s.written(ctx, req.RequestId, command)
 }
 
-// zoneConsequences says what a change of a zone means for those who ask for its names.
+// zoneConsequences warns of changes that would break validation or zone transfers.
 func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
 	if signs(before) && !signs(after) {
 		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")

@@ -47,13 +47,13 @@ type Answer struct {
 	// Machine is its name.
 	Machine string
 	Asked   []*agentv1.Check
-	// Said is nil where it did not answer.
-	Said *agentv1.Examination
+	// Result is nil if the machine did not answer.
+	Result *agentv1.Examination
 }
 
 func (a *Answer) outcome(i int) *agentv1.CheckOutcome {
-	if i < len(a.Said.GetOutcomes()) {
-		return a.Said.Outcomes[i]
+	if i < len(a.Result.GetOutcomes()) {
+		return a.Result.Outcomes[i]
 	}
 	return &agentv1.CheckOutcome{Found: "no answer"}
 }

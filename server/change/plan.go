@@ -12,8 +12,8 @@ const (
 	defaultDeadline = 10 * time.Minute
 	// failsFor is how long a machine must fail with a new generation before the rollout halts, so that brief failures do not.
 	failsFor = 45 * time.Second
-	// passing is how long a failing machine may block others before a warning is recorded.
-	passing = time.Minute
+	// warnAfter is how long a failing machine may block others before a warning is recorded.
+	warnAfter = time.Minute
 	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
 	fresh    = 10 * time.Second
 	askAgain = time.Second
@@ -57,7 +57,7 @@ func (w *planner) unavailable(s Slot) bool {
 
 func (w *planner) step(s Step) { w.Steps = append(w.Steps, s) }
 
-// waits keeps the first reason why something waits.
+// waits records why the change is waiting. Only the first reason is kept.
 func (w *planner) waits(format string, args ...any) {
 	if w.Waits == "" {
 		w.Waits = fmt.Sprintf(format, args...)
@@ -102,7 +102,7 @@ func (w *planner) endTurns() {
 		if s.Turn == nil {
 			continue
 		}
-		if !s.Right {
+		if !s.UpToDate {
 			w.waits("%s has its turn: %s", s.Name, s.Turn.GetReason())
 			continue
 		}
@@ -124,7 +124,7 @@ func (w *planner) deadline() time.Duration {
 // has recovered.
 func (w *planner) haltOnFailure() bool {
 	if w.Halted != "" {
-		if slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed && s.Right && s.Proven == w.Generation }) {
+		if slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed && s.UpToDate && s.Proven == w.Generation }) {
 			w.step(Step{Op: Resume})
 		}
 		return false
@@ -137,7 +137,7 @@ func (w *planner) haltOnFailure() bool {
 		switch {
 		case s.Failing != "" && (!s.Silent || s.Turn != nil) && w.due(later(s.Since, w.Since).Add(failsFor)):
 			why = fmt.Sprintf("%s fails with it: %s", s.Name, s.Failing)
-		case s.Turn != nil && !s.Right && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(w.deadline()))),
+		case s.Turn != nil && !s.UpToDate && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(w.deadline()))),
 			s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(w.deadline())):
 			why = fmt.Sprintf("%s was not proven within %s", s.Name, w.deadline())
 		default:
@@ -203,8 +203,8 @@ func (w *planner) release() {
 func (w *planner) releaseWave(has int, others []Slot) {
 	w.sort(others)
 	next := others[:min(len(others), UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
-	heedless := func(s Slot) bool { return s.Heedless && s.Served }
-	if len(next) == len(others) && !slices.ContainsFunc(others, heedless) {
+	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
+	if len(next) == len(others) && !slices.ContainsFunc(others, ignoresTurns) {
 		w.step(Step{Op: Release})
 		return
 	}
@@ -213,7 +213,7 @@ func (w *planner) releaseWave(has int, others []Slot) {
 		if s.Machine == "" {
 			continue
 		}
-		if heedless(s) {
+		if ignoresTurns(s) {
 			if !w.mayInterrupt() {
 				break
 			}
@@ -246,10 +246,10 @@ func trueLast(a, b bool) int {
 // grantTurns grants turns: first to failing machines, then to ready ones as far as the budget allows.
 func (w *planner) grantTurns() {
 	var ready []Slot
-	mending := 0
+	repairing := 0
 	for _, s := range w.Slots {
 		if s.Turn != nil && !s.Ready {
-			mending++
+			repairing++
 		}
 	}
 	for _, s := range w.Slots {
@@ -262,8 +262,8 @@ func (w *planner) grantTurns() {
 			w.waits("%s must finish its job first", s.Name)
 		case s.Ready:
 			ready = append(ready, s)
-		case mending < max(1, w.MaxUnavailable):
-			mending++
+		case repairing < max(1, w.MaxUnavailable):
+			repairing++
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}
 	}
@@ -286,7 +286,7 @@ func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
 	w.step(Step{Op: Begin, Machine: s.Machine, Kind: kind, Reason: reason, Deadline: w.now.Add(w.deadline())})
 }
 
-// mayInterrupt says whether one more machine that serves may be interrupted now.
+// mayInterrupt reports whether one more ready machine may be interrupted now.
 func (w *planner) mayInterrupt() bool {
 	switch open, next := Within(w.Policy.GetWindows(), w.now); {
 	case w.Paused != "":
@@ -297,7 +297,7 @@ func (w *planner) mayInterrupt() bool {
 		// It may be the ensemble's leader, and members that were reconfigured without it would stop following it.
 		w.waits("%s must finish draining first", w.Leaver)
 	case w.away >= w.MaxUnavailable:
-		who, stuck := w.whoIsAway()
+		who, stuck := w.describeUnavailable()
 		w.waits("%s", who)
 		if stuck {
 			w.Held = who
@@ -311,11 +311,11 @@ func (w *planner) mayInterrupt() bool {
 	return false
 }
 
-// whoIsAway describes what uses up the budget. stuck is set if that may not resolve by itself.
-func (w *planner) whoIsAway() (who string, stuck bool) {
+// describeUnavailable describes what uses up the budget. stuck is set if that may not resolve by itself.
+func (w *planner) describeUnavailable() (who string, stuck bool) {
 	for _, s := range w.Slots {
 		if w.unavailable(s) && s.Turn == nil && !s.Away {
-			return fmt.Sprintf("%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, cmp.Or(s.Failing, "it is coming up"), w.MaxUnavailable), s.Failing != "" && w.due(s.Since.Add(passing))
+			return fmt.Sprintf("%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, cmp.Or(s.Failing, "it is coming up"), w.MaxUnavailable), s.Failing != "" && w.due(s.Since.Add(warnAfter))
 		}
 	}
 	if w.MaxUnavailable == 0 {
@@ -336,7 +336,7 @@ func (w *planner) resize() {
 	}
 	var reported time.Time
 	for _, s := range w.Slots {
-		if !s.Right || s.Turn != nil {
+		if !s.UpToDate || s.Turn != nil {
 			w.waits("%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
 			return
 		}
@@ -361,7 +361,7 @@ func (w *planner) markDone() {
 		return
 	}
 	for _, s := range w.Slots {
-		if !s.Right || s.Proven != w.Generation {
+		if !s.UpToDate || s.Proven != w.Generation {
 			return
 		}
 	}

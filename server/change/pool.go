@@ -28,7 +28,7 @@ type Pool struct {
 	Failed string
 	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
-	// Undo says that there is an earlier generation that was proven.
+	// Undo is set if there is an earlier generation that was proven.
 	Undo bool
 	// Slots are those up to Members, by index.
 	Slots []Slot
@@ -58,14 +58,14 @@ type Slot struct {
 	Index         uint32
 	// Served is set if the slot has had a ready machine, so that clients may depend on it.
 	Served bool
-	// Ready is set if the machine is in service, and Right if it is also proven up to date with nothing pending.
-	Ready, Right bool
+	// Ready is set if the machine is in service, and UpToDate if it is also proven, with nothing pending.
+	Ready, UpToDate bool
 	// Wanted is the machine's target generation. Proven is the newest one that it has proven, at ProvenAt.
 	Wanted, Proven uint64
 	ProvenAt       time.Time
-	// Reported is when its agent last said something new.
+	// Reported is the time of the agent's latest report.
 	Reported time.Time
-	// Failing says what is wrong with it, since Since.
+	// Failing describes the machine's failure, which began at Since.
 	Failing string
 	Since   time.Time
 	// Silent is set if the agent is not connected.
@@ -78,14 +78,13 @@ type Slot struct {
 	Want Want
 	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
 	Busy bool
-	// Heedless is set if the agent predates turns and applies disruptive changes as soon as it gets them.
-	Heedless bool
+	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
+	IgnoresTurns bool
 }
 
 // Want is something that interrupts a machine's service.
 type Want struct {
-	Kind Kind
-	// Reason for people.
+	Kind   Kind
 	Reason string
 }
 
@@ -103,11 +102,11 @@ const (
 
 // Health is the result of a pool's checks.
 type Health struct {
-	// At is when they were asked; zero means never.
+	// At is when the checks started, or zero if they never ran.
 	At time.Time
 	// Took is how long the slowest answer took.
 	Took time.Duration
-	// Why says what does not hold; empty means healthy.
+	// Why describes the first failure. It is empty if the pool is healthy.
 	Why string
 	// Last are the machines to interrupt after all others.
 	Last map[string]bool
@@ -124,14 +123,14 @@ const (
 	Begin Op = "begin"
 	// End ends the turn of Machine.
 	End Op = "end"
-	// Halt keeps the newest generation from going further: Reason, Slot. Resume lets it go on.
+	// Halt stops the rollout: Reason, Slot. Resume continues it.
 	Halt   Op = "halt"
 	Resume Op = "resume"
 	// Undo gives all machines the last generation that was proven: Reason.
 	Undo Op = "undo"
 	// Resize sets the number of members: Members.
 	Resize Op = "resize"
-	// Done notes that the newest generation is true on all machines.
+	// Done records that the newest generation is proven on all machines.
 	Done Op = "done"
 	// Ask runs the checks again.
 	Ask Op = "ask"
@@ -152,7 +151,7 @@ type Step struct {
 // Plan is what to do next.
 type Plan struct {
 	Steps []Step
-	// Waits says, in one sentence, what holds up a change; empty where nothing waits.
+	// Waits describes what the change is waiting for, if anything.
 	Waits string
 	// Held is set if the change waits for something that may need an operator, such as a failing machine.
 	Held string

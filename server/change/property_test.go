@@ -117,8 +117,8 @@ func (w *world) move() {
 			s.Ready, s.Reported, s.Since = serves, w.now, w.now
 		}
 		s.Failing = map[bool]string{false: "it does not start"}[serves]
-		s.Right = serves && m.runs == s.Wanted
-		if s.Right && s.Proven != s.Wanted {
+		s.UpToDate = serves && m.runs == s.Wanted
+		if s.UpToDate && s.Proven != s.Wanted {
 			s.Proven, s.ProvenAt, s.Reported = s.Wanted, w.now, w.now
 		}
 	}
@@ -179,8 +179,8 @@ func TestAnyHistory(t *testing.T) {
 			w.move()
 		}
 		for _, s := range w.Slots {
-			if !s.Right || s.Proven != w.Generation || s.Turn != nil {
-				t.Fatalf("%s has generation %d of %d, right %v, turn %v: %s", s.Name, s.Proven, w.Generation, s.Right, s.Turn, fmt.Sprint(w.Plan(w.now)))
+			if !s.UpToDate || s.Proven != w.Generation || s.Turn != nil {
+				t.Fatalf("%s has generation %d of %d, right %v, turn %v: %s", s.Name, s.Proven, w.Generation, s.UpToDate, s.Turn, fmt.Sprint(w.Plan(w.now)))
 			}
 		}
 		if quiet < 3 {

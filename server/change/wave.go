@@ -18,7 +18,7 @@ func UpTo(waves []string, size, has int) int {
 	}
 	sum := 0
 	for i := 0; sum <= has && sum < size; i++ {
-		sum += part(waves[min(i, len(waves)-1)], size)
+		sum += waveSize(waves[min(i, len(waves)-1)], size)
 	}
 	return min(sum, size)
 }
@@ -32,12 +32,12 @@ func Waves(policy *provisionrv1.RolloutPolicy, size int) int {
 	return n
 }
 
-// part returns how many machines a wave has: 10% of five is one.
-func part(wave string, size int) int {
+// waveSize returns how many machines a wave has: 10% of five is one.
+func waveSize(wave string, size int) int {
 	text, percent := strings.CutSuffix(wave, "%")
 	n, err := strconv.Atoi(text)
 	if err != nil {
-		return 1 // admission has refused it
+		return 1 // Admission rejects invalid waves.
 	}
 	if percent {
 		n = (n*size + 99) / 100
@@ -53,11 +53,11 @@ func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time
 	for _, w := range windows {
 		zone, err := time.LoadLocation(w.GetTimezone())
 		if err != nil {
-			zone = time.UTC // admission has refused it
+			zone = time.UTC // Admission rejects unknown time zones.
 		}
 		// A window may have begun yesterday, and the next begins within a week.
 		for day := -1; day <= 7; day++ {
-			from, to := on(w, now.In(zone), day)
+			from, to := windowOn(w, now.In(zone), day)
 			switch {
 			case from.IsZero(), !now.Before(to):
 			case !now.Before(from):
@@ -70,8 +70,8 @@ func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time
 	return false, next
 }
 
-// on returns the window that opens day days after now, or zero times if none does.
-func on(w *provisionrv1.Window, now time.Time, day int) (from, to time.Time) {
+// windowOn returns the window that opens day days after now, or zero times if none does.
+func windowOn(w *provisionrv1.Window, now time.Time, day int) (from, to time.Time) {
 	date := now.AddDate(0, 0, day)
 	if len(w.GetDays()) > 0 {
 		name := strings.ToLower(date.Weekday().String()[:3])

@@ -7,13 +7,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Compiler compiles many machines of one snapshot cheaply: it keeps what they share until the snapshot changes, and what
-// still holds even then. Its zero value is ready; it is safe for concurrent use.
+// Compiler compiles desired states. It caches shared components, across snapshots while they stay valid. The zero value is ready, and it is
+// safe for concurrent use.
 type Compiler struct {
-	// Programs are what this member can give machines to run: the SHA-256 of each by name and architecture, as
-	// wireguard/amd64. It is read once. Nil means that there are none.
+	// Programs holds the SHA-256 of this member's helper binaries by NAME/GOARCH, such as wireguard/amd64. Set it before the first use.
 	Programs map[string][]byte
-	// Newest compiles the present generations of pools, whatever their machines are to have for now. It is read once.
+	// Newest selects each pool's newest generation instead of the machine's target. Set it before the first use.
 	Newest bool
 
 	mu   sync.Mutex

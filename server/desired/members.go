@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// chunkSize is how many slots, by index, one chunk of membership holds: one machine's change costs its peers one chunk.
+// chunkSize is the number of slots in one membership chunk. When a machine changes, its peers fetch only that chunk.
 const chunkSize = 256
 
 // readyPrefix begins the names of components that say which members are ready. They are sent to agents, but left out of Desired.hash:
@@ -19,8 +19,7 @@ const chunkSize = 256
 // report and be evaluated again.
 const readyPrefix = "ready/"
 
-// chunks returns the encoded membership of a pool: every slot, held or not, for templates depend on the names alone, and
-// beside it which of them are ready.
+// chunks returns a pool's encoded membership and readiness. Empty slots are included, because templates depend only on the names.
 func (v *view) chunks(pool string) ([]part, error) {
 	if known, ok := v.members[pool]; ok {
 		return known, nil
@@ -65,8 +64,8 @@ func (v *view) chunks(pool string) ([]part, error) {
 	return parts, nil
 }
 
-// encodeChunk encodes a chunk, from which it then takes the further addresses: only names are answered with these, so that
-// they ask nothing of a machine, and members of builds that know them or do not agree about what does.
+// encodeChunk encodes a chunk, and then clears its secondary addresses to compute the hash that counts for convergence. They only affect
+// DNS answers, and builds without them must arrive at the same hash.
 func encodeChunk(name string, c *agentv1.MemberChunk) (part, error) {
 	whole, err := encode(name, c)
 	if err != nil {
@@ -81,7 +80,7 @@ func encodeChunk(name string, c *agentv1.MemberChunk) (part, error) {
 		return whole, nil
 	}
 	bare, err := encode(name, c)
-	whole.asked = bare.ref.GetHash()
+	whole.convergeHash = bare.ref.GetHash()
 	return whole, err
 }
 
@@ -95,7 +94,7 @@ func (v *view) member(slot *provisionrv1.Slot, m *provisionrv1.Machine) *agentv1
 			out.FurtherAddresses = append(out.FurtherAddresses, addr.String())
 		}
 	}
-	// In a mesh the vpn component has it.
+	// In a mesh, the vpn component carries the address.
 	if vpn := m.GetStatus().GetVpn(); vpn != "" && m.GetStatus().GetFacts().GetVpnPublicKey() != "" && !v.vpnNodes(vpn).mesh {
 		out.VpnAddress = m.GetStatus().GetVpnAddress()
 	}
@@ -113,7 +112,7 @@ func (v *view) dnsServers(network string) []string {
 		if err != nil {
 			port = "53"
 		}
-		// Only an address will do: the machine resolves names through these very servers.
+		// A host name would not work, because the machine resolves names through these servers.
 		for _, host := range []string{m.GetNetworkHosts()[network], hostOf(m.GetDnsAddress()), hostOf(m.GetAgentAddress())} {
 			if addr, err := netip.ParseAddr(host); err == nil && !addr.IsUnspecified() {
 				servers = append(servers, net.JoinHostPort(addr.String(), port))

@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/server/change"
 )
 
-// Defaults of pool specs, as their proto definitions state them. Those that depend on the machine are the agent's.
+// Defaults from the proto definitions. The agent fills in those that depend on the machine.
 const (
 	defaultMaxOffset = 100 * time.Millisecond
 	defaultMode      = 0o644
@@ -80,7 +80,7 @@ func poolComponent(p *provisionrv1.Pool, cidr string, poolsOf func(role string) 
 	for _, u := range spec.GetUsers() {
 		shell := u.GetShell()
 		if u.GetAbsent() {
-			shell = defaultShell // without a meaning, but members of the last release hash it
+			shell = defaultShell // Unused, but the previous release includes it in the hash.
 		}
 		c.Users = append(c.Users, &agentv1.User{
 			Name: u.GetName(), SshKeys: u.GetSshKeys(), Admin: u.GetAdmin(), Groups: u.GetGroups(),
@@ -142,7 +142,7 @@ func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 		// Unspecified attributes are left to the agent, which can see the existing file.
 		c, mode := &agentv1.File{Path: f.GetPath(), Owner: f.GetOwner(), Group: f.GetGroup()}, uint32(0)
 		if f.GetAbsent() || f.GetLink() != "" {
-			// Without a meaning, but members of the last release hash it.
+			// Unused, but the previous release includes them in the hash.
 			c.Owner, c.Group, mode = defaultOwner, defaultOwner, defaultMode
 		}
 		switch {
@@ -183,7 +183,7 @@ func modeOf(text string, standard uint32) (uint32, error) {
 
 func serviceOf(s *provisionrv1.Service, files []*provisionrv1.File) *agentv1.Service {
 	c := &agentv1.Service{
-		Name: s.GetName(), Running: s.GetState() != "stopped" && !s.GetMasked(), RestartOn: followed(s.GetRestartOn(), files), Content: s.Content, Override: s.Override,
+		Name: s.GetName(), Running: s.GetState() != "stopped" && !s.GetMasked(), RestartOn: restartFiles(s.GetRestartOn(), files), Content: s.Content, Override: s.Override,
 		Masked: s.GetMasked(),
 	}
 	if !slices.ContainsFunc(unitSuffixes, func(suffix string) bool { return strings.HasSuffix(c.Name, suffix) }) {
@@ -197,8 +197,8 @@ func serviceOf(s *provisionrv1.Service, files []*provisionrv1.File) *agentv1.Ser
 	return c
 }
 
-// followed returns the files that a service is restarted for: a directory stands for those of the pool that are in it.
-func followed(paths []string, files []*provisionrv1.File) []string {
+// restartFiles expands each directory in restartOn to the pool's files within it.
+func restartFiles(paths []string, files []*provisionrv1.File) []string {
 	var out []string
 	add := func(name string) {
 		if !slices.Contains(out, name) {

@@ -21,19 +21,19 @@ type poolKey struct {
 	networkRevision uint64
 }
 
-// pooled is an encoded pool component and the pools whose members go with it.
-type pooled struct {
+// cachedPool is an encoded pool component, with the pools whose membership it needs.
+type cachedPool struct {
 	part    part
 	members []string
 	refers  references
-	// context is what the references stood for.
+	// context holds the values of the references at the time of encoding.
 	context string
 }
 
-// references are what a pool component depends on beside its own pool and network.
+// references are a pool component's dependencies other than its pool and network.
 type references struct{ secrets, roles []string }
 
-func (v *view) pool(p *provisionrv1.Pool, networkName string) (pooled, error) {
+func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error) {
 	network := v.s.Network(networkName)
 	key := poolKey{
 		uid: p.GetMetadata().GetUid(), name: p.GetMetadata().GetName(), generation: p.GetMetadata().GetGeneration(),
@@ -51,12 +51,12 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (pooled, error) {
 	if !ok || known.context != context {
 		component, err := poolComponent(p, network.GetSpec().GetCidr(), v.poolsOf)
 		if err != nil {
-			return pooled{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
+			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = v.secretRefs(refers.secrets)
-		known = pooled{members: membersOf(component), refers: refers, context: context}
+		known = cachedPool{members: membersOf(component), refers: refers, context: context}
 		if known.part, err = encode("pool", component); err != nil {
-			return pooled{}, err
+			return cachedPool{}, err
 		}
 	}
 	v.pools[key] = known
@@ -81,7 +81,7 @@ func referencesOf(p *provisionrv1.Pool) references {
 	return references{secrets: state.SecretsOf(p), roles: slices.Sorted(maps.Keys(roles))}
 }
 
-// context says what references stand for now.
+// context returns the current values of the references as a comparable string.
 func (v *view) context(r references) string {
 	var b strings.Builder
 	for _, ref := range v.secretRefs(r.secrets) {
@@ -93,7 +93,7 @@ func (v *view) context(r references) string {
 	return b.String()
 }
 
-// secretRefs returns the present revisions of secrets; that of one that does not exist is 0.
+// secretRefs returns the current revisions of secrets, with 0 for a missing one.
 func (v *view) secretRefs(names []string) []*agentv1.SecretRef {
 	var refs []*agentv1.SecretRef
 	for _, name := range names {

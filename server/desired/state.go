@@ -15,9 +15,8 @@ import (
 
 // State is the desired state of one machine. It is immutable; bodies are shared between machines.
 type State struct {
-	// Desired is sent to the agent first. Its components are sorted by name. Its hash leaves out the programs that this member has for
-	// the machine, as well as readiness: members of different builds have different ones, and would otherwise disagree about whether a
-	// machine is as desired.
+	// Desired is sent to the agent first. Its components are sorted by name. Its hash omits readiness and helper programs; the latter
+	// differ between builds, whose members must agree on whether a machine has converged.
 	Desired *agentv1.Desired
 	parts   []part
 	// revision hashes all components, also those that Desired.Hash leaves out.
@@ -28,8 +27,8 @@ type State struct {
 type part struct {
 	ref  *agentv1.ComponentRef
 	body []byte
-	// asked is the hash of what the component asks of the machine, where that is not all of it.
-	asked []byte
+	// convergeHash is the hash without the fields that need no convergence, or nil if there are none.
+	convergeHash []byte
 }
 
 // Hash returns the hash of the desired state in lower case hexadecimal, as agents' reports are recorded.
@@ -45,7 +44,7 @@ func (c *State) Body(hash []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// Secrets returns what the pool's component refers to: revisions by name.
+// Secrets returns the revisions of the secrets that the pool component refers to, by name.
 func (c *State) Secrets() (map[string]uint64, error) {
 	var pool agentv1.PoolComponent
 	for _, p := range c.parts {
@@ -78,12 +77,12 @@ func assemble(parts []part, generation uint64) *State {
 		all.Write(name)
 		all.Write(p.ref.Hash)
 		if !strings.HasPrefix(p.ref.Name, readyPrefix) {
-			asked := p.asked
-			if asked == nil {
-				asked = p.ref.Hash
+			convergeHash := p.convergeHash
+			if convergeHash == nil {
+				convergeHash = p.ref.Hash
 			}
 			wanted.Write(name)
-			wanted.Write(asked)
+			wanted.Write(convergeHash)
 		}
 		d.Components = append(d.Components, p.ref)
 	}

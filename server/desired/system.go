@@ -10,11 +10,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Defaults of what a pool says about the system.
 const (
 	defaultSwap       = "/swapfile"
 	defaultFilesystem = "ext4"
-	// labelSize is the longest label that every type of file system takes: that of vfat.
+	// labelSize is the label limit of vfat, the lowest among the supported file systems.
 	labelSize = 11
 )
 
@@ -52,7 +51,7 @@ func systemOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// labelOf makes a label of the path that a file system is mounted at: its last letters and digits tell more than its first.
+// labelOf derives a file system label from the end of the mount path, which is the most distinctive part.
 func labelOf(path string) string {
 	label := strings.Map(func(r rune) rune {
 		switch {

@@ -11,28 +11,28 @@ import (
 type view struct {
 	s        *state.Snapshot
 	programs map[string][]byte
-	// newest has all machines at the present generations of their pools.
+	// newest is [Compiler.Newest].
 	newest bool
-	// pools are encoded pool components; those of the view before are taken over where nothing changed.
-	pools, before map[poolKey]pooled
+	// pools caches encoded pool components. before is the previous view's cache, whose unchanged entries are reused.
+	pools, before map[poolKey]cachedPool
 	// members are the encoded chunks of each pool, vpns the encoded nodes that each pool sees.
 	members map[string][]part
 	vpns    map[string]part
-	// nodes are the members of each Vpn, roles the pools of each role; nil before they are asked for.
+	// nodes holds the members of each VPN, and roles the pools of each role. Both are filled on demand.
 	nodes map[string]*vpnNodes
 	roles map[string][]string
-	// origins are the zones that the cluster answers for; servers and ranges those of DNS servers and of all servers by
-	// network; authorities the keys that sign SSH certificates.
+	// origins are the cluster's zones. servers and ranges hold DNS endpoints and server addresses by network. authorities are the SSH
+	// signing keys.
 	origins     []string
 	servers     map[string][]string
 	ranges      map[string][]string
 	authorities []string
 }
 
-// newView makes a view. The view before lends what is still valid; it may be nil.
+// newView returns a view that reuses the cache of the previous one, which may be nil.
 func newView(s *state.Snapshot, before *view) *view {
 	v := &view{
-		s: s, pools: map[poolKey]pooled{}, members: map[string][]part{}, vpns: map[string]part{}, nodes: map[string]*vpnNodes{},
+		s: s, pools: map[poolKey]cachedPool{}, members: map[string][]part{}, vpns: map[string]part{}, nodes: map[string]*vpnNodes{},
 		servers: map[string][]string{}, ranges: map[string][]string{}, origins: dnszone.Origins(s), authorities: sshAuthorities(s),
 	}
 	if before != nil {
@@ -41,7 +41,7 @@ func newView(s *state.Snapshot, before *view) *view {
 	return v
 }
 
-// poolOf returns the pool of a machine as the machine is to know it, or nil.
+// poolOf returns a machine's pool at the generation to compile, or nil.
 func (v *view) poolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 	if v.newest {
 		return v.s.Pool(m.GetSpec().GetPool())
@@ -86,7 +86,7 @@ func (v *view) compile(machineID string) (*State, error) {
 	return c, nil
 }
 
-// waits says whether a machine must not interrupt what it serves without a turn.
+// waits reports whether a machine must wait for a turn before it interrupts a service.
 func (v *view) waits(m *provisionrv1.Machine) bool {
 	return v.s.FeatureLevel() >= state.LevelProven && state.Served(m) && m.GetStatus().GetTurn() == nil &&
 		!state.AtOnce(v.s.Pool(m.GetSpec().GetPool()), m)
@@ -101,6 +101,6 @@ func (v *view) own(m *provisionrv1.Machine, pool *provisionrv1.Pool) (part, erro
 	}
 	component.Programs = v.programs
 	whole, err := encode("machine", component)
-	whole.asked = own.ref.GetHash()
+	whole.convergeHash = own.ref.GetHash()
 	return whole, err
 }

@@ -13,22 +13,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// peerParty begins the party of a VpnPeer: no pool's name has it.
+// peerParty prefixes the name of a VpnPeer, so that it cannot collide with a pool's.
 const peerParty = "peer/"
 
-// vpnNodes are all ends of one Vpn.
+// vpnNodes holds all nodes of one VPN.
 type vpnNodes struct {
 	vpn *provisionrv1.Vpn
-	// nodes are the machines by pool and index, then the VpnPeers by name, without what depends on who looks.
+	// nodes are the machines by pool and index, then the VpnPeers by name. seenBy adds the fields that depend on the viewer.
 	nodes []*agentv1.VpnNode
-	// relays and gateways are the machine ids of those that can be counted on.
+	// relays and gateways are the ids of the usable machines in each role.
 	relays, gateways []string
 	// mesh means that all machines may peer directly. Otherwise each non-relay node sends all traffic through its home relay, so only
 	// relays need an update when a machine joins.
 	mesh bool
 }
 
-// viewer is who looks at a Vpn: the machines of a pool, or the VpnPeer named peer, which counts as behind NAT.
+// viewer is the party whose configuration is being compiled: a pool, or a VpnPeer, which counts as behind NAT.
 type viewer struct {
 	pool, peer                string
 	relay, gateway, behindNAT bool
@@ -43,8 +43,7 @@ func (w viewer) party() string {
 	return w.pool
 }
 
-// VpnNodes returns the ends of a Vpn as a VpnPeer sees them: the peers of its device are those without Via. It is empty
-// where there is no such Vpn.
+// VpnNodes returns a VPN's nodes as a VpnPeer sees them, or nil if there is no such VPN. Nodes without Via are its direct peers.
 func VpnNodes(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode {
 	v := &view{s: s}
 	if s.Vpn(vpn) == nil {
@@ -53,7 +52,7 @@ func VpnNodes(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode {
 	return v.gather(vpn).seenBy(viewer{peer: peer, behindNAT: true})
 }
 
-// vpnMember says how a machine takes part in its pool's Vpn; nil if there is none.
+// vpnMember returns a machine's VPN settings, or nil if its pool has no VPN.
 func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.VpnMember {
 	p := pool.GetSpec().GetVpn()
 	vpn := v.s.Vpn(p.GetName())
@@ -85,7 +84,7 @@ func (v *view) vpn(pool *provisionrv1.Pool) (part, error) {
 	return encoded, err
 }
 
-// vpnNodes returns the ends of a Vpn.
+// vpnNodes caches gather.
 func (v *view) vpnNodes(name string) *vpnNodes {
 	all, ok := v.nodes[name]
 	if !ok {
@@ -95,14 +94,14 @@ func (v *view) vpnNodes(name string) *vpnNodes {
 	return all
 }
 
-// gather lists the ends of a Vpn that have a key and an address.
+// gather lists the nodes of a VPN that have a key and an address.
 func (v *view) gather(name string) *vpnNodes {
 	all := &vpnNodes{vpn: v.s.Vpn(name)}
 	port := strconv.FormatUint(uint64(cmp.Or(all.vpn.GetSpec().GetPort(), state.DefaultVpnPort)), 10)
 	var machines []*provisionrv1.Machine
 	for m := range v.s.VpnMachines(name) {
 		status := m.GetStatus()
-		// Who has the key of a quarantined machine is not known.
+		// The key of a quarantined machine may be compromised.
 		if status.GetPhase() != provisionrv1.Phase_PHASE_GONE && status.GetQuarantined() == "" && status.GetFacts().GetVpnPublicKey() != "" &&
 			v.s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn().GetName() == name {
 			machines = append(machines, m)
@@ -156,9 +155,8 @@ func (v *view) reliable(ids []string) []string {
 	return staying
 }
 
-// seenBy returns the nodes with what depends on who looks: the relays that stand between. Both ends of a pair get the same
-// relay. One gateway has the routes, the same for all but gateways, for in a WireGuard network an address has one way only, and
-// what comes back must come the same way.
+// seenBy returns the nodes with the relays and routes for one viewer. Both ends of a pair get the same relay. All viewers except gateways
+// route through the same gateway, because WireGuard allows one peer per address and replies must take the same path.
 func (a *vpnNodes) seenBy(w viewer) []*agentv1.VpnNode {
 	gateway := ""
 	if !w.gateway {
@@ -180,7 +178,7 @@ func (a *vpnNodes) seenBy(w viewer) []*agentv1.VpnNode {
 		case n.MachineId == home:
 			routes = append([]string{a.vpn.GetSpec().GetCidr()}, routes...)
 		case len(routes) == 0 || n.MachineId == "" && n.Name == w.peer:
-			continue // within the Vpn's range, which is behind home
+			continue // The home relay's route covers it.
 		default:
 			via = home
 		}
@@ -211,7 +209,7 @@ func (a *vpnNodes) via(w viewer, n *agentv1.VpnNode) string {
 	return ""
 }
 
-// choose picks one of several machines by rendezvous hashing: where one leaves, only what it had goes to others.
+// choose picks a machine by rendezvous hashing, so that removing one reassigns only its own share.
 func choose(ids []string, what string) string {
 	best, most := "", uint64(0)
 	for _, id := range ids {
@@ -224,7 +222,7 @@ func choose(ids []string, what string) string {
 	return best
 }
 
-// mix spreads what the last octets did to an FNV sum over all of its bits (the finalizer of MurmurHash3).
+// mix is the finalizer of MurmurHash3. FNV alone spreads its last input bytes poorly.
 func mix(x uint64) uint64 {
 	x = (x ^ x>>33) * 0xff51afd7ed558ccd
 	x = (x ^ x>>33) * 0xc4ceb9fe1a85ec53

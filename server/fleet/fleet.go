@@ -37,7 +37,7 @@ type Config struct {
 	Conns interface {
 		Conn(ctx context.Context, member string) (*grpc.ClientConn, error)
 	}
-	// Interval between questions to a member, and the bound of one. Default: 1s.
+	// Interval is the polling interval and the timeout of one poll. Default: 1s.
 	Interval time.Duration
 }
 
@@ -56,7 +56,7 @@ type view struct {
 	at       time.Time
 }
 
-// New returns sessions that are incomplete until Run has asked every member.
+// New returns a Fleet. Its view is incomplete until Run has polled every member.
 func New(c Config) (*Fleet, error) {
 	if c.Self == "" || c.Members == nil || c.Local == nil || c.Conns == nil {
 		return nil, errs.New(errs.Internal, "cannot gather sessions: a required field of the configuration is missing")
@@ -67,7 +67,7 @@ func New(c Config) (*Fleet, error) {
 	return &Fleet{config: c, members: map[string]view{}, changed: make(chan struct{})}, nil
 }
 
-// Run asks until ctx ends.
+// Run polls the other members until ctx ends.
 func (f *Fleet) Run(ctx context.Context) error {
 	tick := time.NewTicker(f.config.Interval)
 	defer tick.Stop()
@@ -95,7 +95,7 @@ func (f *Fleet) localSessions() view {
 	return view{revision: revision, machines: machines, at: time.Now()}
 }
 
-// ask asks all other members at the same time.
+// ask polls all other members concurrently.
 func (f *Fleet) ask(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, f.config.Interval)
 	defer cancel()
@@ -144,7 +144,7 @@ func (f *Fleet) set(name string, s view) {
 	}
 }
 
-// Connected returns the connected machines. Complete is false where some member's answer is missing or too old.
+// Connected returns the connected machines. Complete is false if some member's answer is missing or too old.
 func (f *Fleet) Connected() (machines map[string]bool, complete bool) {
 	machines, complete = map[string]bool{}, true
 	for _, name := range f.config.Members() {

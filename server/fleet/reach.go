@@ -74,8 +74,8 @@ func (f *Fleet) Verify(ctx context.Context, machineID string) error {
 	return errs.FromRPC(err)
 }
 
-// Ask asks the agent of a machine through whichever member has its session. What the agent says that it cannot do has kind
-// Conflict, an agent without a session Unavailable, and one whose session ends before the answer Canceled.
+// Ask sends a request to an agent through the member that has its session. Errors have kind Conflict if the agent refuses, Unavailable
+// without a session, and Canceled if the session ends first.
 func (f *Fleet) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	holder, err := f.holder(machineID)
 	if err != nil {

@@ -42,7 +42,7 @@ func isAdmin(u *provisionrv1.User) bool {
 	return u.GetSpec().GetRole() == provisionrv1.Role_ROLE_ADMIN && !u.GetSpec().GetDisabled()
 }
 
-// keepsAdmin refuses to take the last administrator away, after whom nobody could make one.
+// keepsAdmin refuses to remove the last admin, because only an admin can create another.
 func (a *applier) keepsAdmin(name string, still bool) *errs.Error {
 	if still {
 		return nil

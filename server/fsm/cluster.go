@@ -85,7 +85,7 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 		// The member rejoined with its previous key.
 		a.Delete(r)
 	}
-	// Name servers are records.
+	// Members appear in the zones as name servers.
 	a.names = true
 	if present == nil {
 		a.event("MemberAdded", fmt.Sprintf("server %s is a member", name), false, "", nil)

@@ -16,7 +16,7 @@ const (
 	maxFact     = 255
 )
 
-// validVpnKey reports whether a text is a WireGuard public key: the base64 of 32 bytes, in its one spelling.
+// validVpnKey reports whether text is a WireGuard public key: 32 bytes in canonical base64.
 func validVpnKey(text string) bool {
 	key, err := base64.StdEncoding.Strict().DecodeString(text)
 	return err == nil && len(key) == 32 && len(text) == 44
@@ -38,7 +38,7 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	a.joinVpn(a.Pool(m.GetSpec().GetPool()), m)
 }
 
-// vpnKeyOwner names who else has a key, or returns "". Before a machine is in a Vpn, joinVpn looks at the peers.
+// vpnKeyOwner names another owner of the key, or returns "". For a machine that is not in a VPN yet, joinVpn checks the peers.
 func (a *applier) vpnKeyOwner(m *provisionrv1.Machine, key string) string {
 	for other := range a.MachinesWithVpnKey(key) {
 		if other.GetMetadata().GetName() != m.GetMetadata().GetName() && other.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
@@ -53,7 +53,7 @@ func (a *applier) vpnKeyOwner(m *provisionrv1.Machine, key string) string {
 	return ""
 }
 
-// cleanFacts copies facts within bounds.
+// cleanFacts returns a truncated copy of the facts.
 func cleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 	out := &provisionrv1.Facts{
 		OsRelease: clip(f.GetOsRelease(), maxFact), Kernel: clip(f.GetKernel(), maxFact), Architecture: clip(f.GetArchitecture(), maxName),

@@ -12,8 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// handOver gives a slot to its heir: from one version to the next the name and its pointers are the heir's, whose own they
-// were not before, and the old holder is to be drained, unless it is already being removed.
+// handOver moves a slot's name and PTR records to its heir atomically. The old holder starts draining, unless it is already being removed.
 func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	slot := a.Slot(c.GetSlot())
 	if slot == nil {
@@ -41,7 +40,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	case heir.GetStatus().GetQuarantined() != "":
 		return errs.New(errs.Conflict, "machine %s is quarantined: it cannot take over %s", c.GetHeir(), name)
 	}
-	a.succeed(slot, heir, clip(c.GetReason(), maxMessage))
+	a.promoteHeir(slot, heir, clip(c.GetReason(), maxMessage))
 	if draining := provisionrv1.Phase_PHASE_DRAINING; rank(holder.GetStatus().GetPhase()) < rank(draining) {
 		s := holder.Status
 		s.Phase, s.Reason, s.Since, s.Deadline = draining, clip(c.GetReason(), maxMessage), a.now, nil
@@ -51,10 +50,10 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	return nil
 }
 
-// succeed makes the heir of a slot its holder.
-func (a *applier) succeed(slot *provisionrv1.Slot, heir *provisionrv1.Machine, why string) {
+// promoteHeir makes the heir of a slot its holder.
+func (a *applier) promoteHeir(slot *provisionrv1.Slot, heir *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), heir.GetMetadata().GetName()
-	a.hold(slot, id, "")
+	a.assignSlot(slot, id, "")
 	if heir.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
 		// Only the name remains to be proven; the next plan sets the deadline for that.
 		heir.Status.Reason, heir.Status.Deadline = "has taken over "+name, nil
@@ -100,8 +99,7 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 	return nil
 }
 
-// adoptMachine gives an address to a machine that exists already and has not joined yet. Another address may follow until it
-// has.
+// adoptMachine sets the address of a static machine. The address can be changed until the machine joins.
 func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// bindKey binds a machine to the key that first used its token, and records each certificate of that key. Another key
-// quarantines the machine: this refusal, alone of all, changes the state.
+// bindKey binds a machine to the first key that uses its token, and records that key's certificates. A second key quarantines the machine;
+// this is the only refusal that changes the state.
 func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {
@@ -46,7 +46,7 @@ func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 	}
 	s.Quarantined = "a second key used its join token"
 	a.Put(m)
-	a.leaves(m)
+	a.leaveSharedNames(m)
 	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", slot, s.GetQuarantined()), true, "", m)
 	a.keep = true
 	return errs.New(errs.Denied, "%s (%s) is bound to another key and is quarantined now", slot, c.GetId()).
@@ -65,17 +65,17 @@ func (a *applier) quarantine(id, reason string) *errs.Error {
 		m.Status.Quarantined = "no reason was given"
 	}
 	a.Put(m)
-	a.leaves(m)
+	a.leaveSharedNames(m)
 	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), m.GetStatus().GetQuarantined()), true, "", m)
 	return nil
 }
 
-// leaves notes that a quarantined machine does not share its pool's names any more.
-func (a *applier) leaves(m *provisionrv1.Machine) {
+// leaveSharedNames marks DNS as changed, because a quarantined machine leaves its pool's shared names.
+func (a *applier) leaveSharedNames(m *provisionrv1.Machine) {
 	a.names = a.names || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
 }
 
-// sessionSeen uses the join token up: the agent has shown that it holds the key.
+// sessionSeen invalidates the join token once the agent has shown that it holds the key.
 func (a *applier) sessionSeen(c *raftlogv1.SessionSeen) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {

@@ -51,7 +51,7 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	if err := a.claimRecords(present, zone); err != nil {
 		return err
 	}
-	// Its records have their names now; one of a name server is a conflict.
+	// Storing the zone registers its records' names, so a clash with a name server is detected below.
 	a.Put(zone)
 	for m := range a.Members() {
 		if err := a.claimName(state.MemberName(name, m)); err != nil {
@@ -88,8 +88,8 @@ func (a *applier) claimRecords(present, zone *provisionrv1.Zone) *errs.Error {
 	return nil
 }
 
-// maxDomain leaves room for a name within the domain: a whole name has 253 characters at most (RFC 1035 section 2.3.4). One
-// that is longer would keep all zones from being built.
+// maxDomain leaves room for one label within the limit of 253 characters (RFC 1035 section 2.3.4). A longer name would fail the build of
+// all zones.
 const maxDomain = 253 - 1 - maxName
 
 func checkDomain(domain string) *errs.Error {

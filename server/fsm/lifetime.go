@@ -12,10 +12,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// restoredLifetime is the least time that a pool has left after a restore: its ttl may have been extended after the snapshot.
+// restoredLifetime is the minimum time that a pool has left after a restore: its ttl may have been extended after the snapshot.
 const restoredLifetime = time.Hour
 
-// fleetStatus returns the lifetime and scaling state of a pool that is applied over the present one. A ttl counts from when it
+// fleetStatus returns the lifetime and scaling state of a pool that is applied over the current one. A ttl counts from when it
 // changed, so that adding one to an old pool does not delete the pool at once.
 func (a *applier) fleetStatus(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) *provisionrv1.FleetStatus {
 	ttl, before := wanted.GetTtl(), present.GetFleet()

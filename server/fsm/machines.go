@@ -73,17 +73,17 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	}
 	message := fmt.Sprintf("%s is machine %s", m.GetSpec().GetSlot(), c.GetId())
 	if c.GetHeir() {
-		a.hold(slot, slot.GetHolder(), c.GetId())
+		a.assignSlot(slot, slot.GetHolder(), c.GetId())
 		message = fmt.Sprintf("machine %s will take over %s from %s", c.GetId(), m.GetSpec().GetSlot(), slot.GetHolder())
 	} else {
-		a.hold(slot, c.GetId(), "")
+		a.assignSlot(slot, c.GetId(), "")
 	}
 	a.Put(m)
 	a.event("MachineCreated", message, false, "", m)
 	return nil
 }
 
-func (a *applier) hold(slot *provisionrv1.Slot, holder, heir string) {
+func (a *applier) assignSlot(slot *provisionrv1.Slot, holder, heir string) {
 	s := proto.CloneOf(slot)
 	s.Holder, s.Heir, s.Metadata.Version = holder, heir, a.version
 	a.Put(s)
@@ -104,7 +104,7 @@ func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
 	return m, nil
 }
 
-// beginLaunch commits the launch request before the provider is called. The same request again changes nothing.
+// beginLaunch commits the launch request before the provider is called. It is idempotent.
 func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 	launch := c.GetLaunch()
 	m, err := a.machine(launch.GetMachineId())
@@ -167,12 +167,12 @@ func (a *applier) release(m *provisionrv1.Machine) {
 		switch id {
 		case slot.GetHolder():
 			if heir, err := a.machine(slot.GetHeir()); err == nil {
-				a.succeed(slot, heir, "it is gone")
+				a.promoteHeir(slot, heir, "it is gone")
 			} else {
-				a.hold(slot, "", "")
+				a.assignSlot(slot, "", "")
 			}
 		case slot.GetHeir():
-			a.hold(slot, slot.GetHolder(), "")
+			a.assignSlot(slot, slot.GetHolder(), "")
 		}
 		slot = a.Slot(m.GetSpec().GetSlot())
 		if pool != nil && slot.GetHolder() == "" && !state.IsMember(pool, slot.GetIndex()) {

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Bounds of one static record and of those of one owner. All of a record fits an answer.
+// Limits of static records. A record within them fits in one DNS response.
 const (
 	maxRecords     = 10000
 	maxPoolRecords = 1000
@@ -26,7 +26,7 @@ const (
 	maxFullName = 253
 )
 
-// validRecordName reports whether s is a name of labels as service names have them, too: with underscores (RFC 8552).
+// validRecordName reports whether s is a DNS name. Labels may contain underscores (RFC 8552).
 func validRecordName(s string) bool {
 	if len(s) > maxFullName {
 		return false
@@ -41,7 +41,7 @@ func validRecordName(s string) bool {
 
 // recordOwner is a zone or a pool with static records.
 type recordOwner struct {
-	// text names it in messages; domain is its zone's.
+	// text names the owner in messages. domain is the domain of its zone.
 	text, domain string
 	// apex allows a record of the domain itself.
 	apex bool
@@ -56,8 +56,7 @@ func (a *applier) poolOwner(p *provisionrv1.Pool) recordOwner {
 	return recordOwner{"pool " + p.GetMetadata().GetName(), a.Zone(a.ZoneName(p)).GetSpec().GetDomain(), false, maxPoolRecords}
 }
 
-// checkZoneNames checks a zone's records, how it is signed, and that its domain is not one of addresses, whose names are made
-// from networks.
+// checkZoneNames validates a zone's records and DNSSEC mode. It refuses reverse domains, because those zones are derived from networks.
 func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
 	name, spec := zone.GetMetadata().GetName(), zone.GetSpec()
 	domain := spec.GetDomain()
@@ -76,8 +75,8 @@ func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
 	return zoneOwner(zone).checkRecords(spec.GetRecords())
 }
 
-// checkNesting refuses a signed zone around or within another one: there are no delegations, so that a signed zone denies the existence
-// of a zone within it. Existing nesting is tolerated.
+// checkNesting refuses nested zones if either is signed: without delegations, a signed zone denies that the inner one exists. Existing
+// nesting is tolerated.
 func (a *applier) checkNesting(present, zone *provisionrv1.Zone) *errs.Error {
 	domain, signed := zone.GetSpec().GetDomain(), isSigned(zone)
 	was := present != nil && present.GetSpec().GetDomain() == domain

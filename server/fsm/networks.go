@@ -14,7 +14,7 @@ import (
 func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Network(name)
-	wanted = a.remember(present, wanted)
+	wanted = a.withProviderValues(present, wanted)
 	what, m, err := a.merge("network", wanted.GetMetadata(), present.GetMetadata(), uid, sameNetwork(wanted, present))
 	if err != nil || what == unchanged {
 		return err
@@ -26,7 +26,7 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	if err := a.checkReverse(wanted, parsed); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return a.apart("network", name, parsed.Prefix) }); err != nil {
+	if err := a.judge(func() *errs.Error { return a.checkOverlap("network", name, parsed.Prefix) }); err != nil {
 		return err
 	}
 	if present == nil && count(a.Networks(), maxObjects) >= maxObjects {
@@ -45,8 +45,8 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	return nil
 }
 
-// checkReverse checks which reverse zones a network asks for. A range that the provider says fits all: it may come later,
-// and where it is too large for classless zones it has whole ones.
+// checkReverse validates a network's reverse mode. A range from the provider is always accepted: it may arrive later, and gets whole zones
+// if it is too large for classless ones.
 func (a *applier) checkReverse(n *provisionrv1.Network, parsed state.Range) *errs.Error {
 	reverse, name := n.GetSpec().GetReverse(), n.GetMetadata().GetName()
 	switch {
@@ -61,9 +61,9 @@ func (a *applier) checkReverse(n *provisionrv1.Network, parsed state.Range) *err
 	return nil
 }
 
-// remember returns the network to store: the user's spec plus the values that the provider added earlier, so machines keep them until
+// withProviderValues returns the network to store: the user's spec plus the values that the provider added earlier, so machines keep them until
 // the provider completes the spec again. A network with Written set is already complete.
-func (a *applier) remember(present, wanted *provisionrv1.Network) *provisionrv1.Network {
+func (a *applier) withProviderValues(present, wanted *provisionrv1.Network) *provisionrv1.Network {
 	out := proto.CloneOf(wanted)
 	switch {
 	case out.GetSpec() == nil:
@@ -112,7 +112,7 @@ func sameNetwork(a, b *provisionrv1.Network) bool {
 	return proto.Equal(a.GetSpec(), b.GetSpec()) && (a.GetWritten() == nil || b.GetWritten() == nil || proto.Equal(a.GetWritten(), b.GetWritten()))
 }
 
-// keepsAddresses refuses a change that would take an address from a machine, and forgets free ones that fall away.
+// keepsAddresses refuses a change that would take an address from a machine, and drops free claims outside the new range.
 func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed state.Range) *errs.Error {
 	name := present.GetMetadata().GetName()
 	for _, claim := range slices.Collect(a.Claims(name)) {
@@ -187,8 +187,8 @@ func (a *applier) claimAddress(network string, addr netip.Addr, machine string) 
 	return address, nil
 }
 
-// releaseAddresses takes all addresses from a machine. The claims of a managed network stay, to be reused last; where the
-// provider assigns addresses they would only pile up.
+// releaseAddresses frees a machine's addresses. A managed network keeps the claims, to reuse them last. Others delete them, or they would
+// accumulate.
 func (a *applier) releaseAddresses(machine string) {
 	for _, claim := range slices.Collect(a.ClaimsOf(machine)) {
 		a.releaseAddress(claim, machine)

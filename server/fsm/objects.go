@@ -44,8 +44,8 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 		return errs.New(errs.Exhausted, "%d objects in one request: the limit is %d", len(objects), maxApply)
 	}
 	if a.FeatureLevel() >= state.LevelWholeRequest {
-		objects = a.sized(objects)
-		a.letGo(objects)
+		objects = a.withSizes(objects)
+		a.releaseDroppedNames(objects)
 	}
 	// Write referenced objects first, so that pools find their zones and networks.
 	rank := func(o *provisionrv1.Object) int {
@@ -110,7 +110,7 @@ func (a *applier) applyObject(o *provisionrv1.Object, uid string) *errs.Error {
 		WithHint("apply pools, zones, networks, vpns, vpn peers, providers, users and workflows")
 }
 
-// change says what merge found.
+// change is the outcome of merge.
 type change int
 
 const (
@@ -120,7 +120,7 @@ const (
 	relabelled
 )
 
-// merge completes the metadata of an object that is applied over the present one. Missing objects have nil metadata.
+// merge completes the metadata of an object that is applied over the current one. Missing objects have nil metadata.
 func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid string, sameSpec bool) (change, *provisionrv1.Metadata, *errs.Error) {
 	name := wanted.GetName()
 	if err := checkName(kind, name); err != nil {
@@ -159,7 +159,7 @@ func (a *applier) changed(c change, kind, name, pool string) {
 	}
 }
 
-// checkReferences checks that what the objects name exists, in the state as it is after all were written.
+// checkReferences checks, after all objects are written, that their references exist.
 func (a *applier) checkReferences(objects []*provisionrv1.Object) *errs.Error {
 	for _, o := range objects {
 		if n := o.GetNetwork(); n != nil {

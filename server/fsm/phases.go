@@ -40,7 +40,7 @@ func rank(p provisionrv1.Phase) int {
 	return 0
 }
 
-// mayMove says whether a machine that had so many launch attempts may go from one phase to another.
+// mayMove reports whether a phase transition is allowed after the given number of launch attempts.
 func mayMove(from, to provisionrv1.Phase, attempts uint32) bool {
 	switch {
 	case rank(to) == 0 || rank(from) == 0 || from == provisionrv1.Phase_PHASE_GONE:
@@ -72,7 +72,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
 	if c.GetInTurn() && before == provisionrv1.Phase_PHASE_READY {
-		if err := a.hasTurn(m); err != nil {
+		if err := a.checkBudget(m); err != nil {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	}
 	if c.GetProvenGeneration() != 0 {
 		s.ProvenGeneration, s.ProvenAt = c.GetProvenGeneration(), a.now
-		a.served(m)
+		a.markServed(m)
 	}
 	if c.GetAbsentSince() != nil {
 		s.AbsentSince = c.GetAbsentSince()
@@ -105,7 +105,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	}
 	a.endReboot(m)
 	if c.GetTo() == provisionrv1.Phase_PHASE_GONE {
-		a.end(m)
+		a.putGone(m)
 	} else {
 		a.Put(m)
 	}
@@ -116,8 +116,8 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	return nil
 }
 
-// served notes that a slot is missed from now on while it has no ready machine.
-func (a *applier) served(m *provisionrv1.Machine) {
+// markServed records that the machine's slot has served. From now on it counts as unavailable without a ready machine.
+func (a *applier) markServed(m *provisionrv1.Machine) {
 	slot := a.Slot(m.GetSpec().GetSlot())
 	if slot == nil || slot.GetServed() || slot.GetHolder() != m.GetMetadata().GetName() {
 		return
@@ -127,8 +127,8 @@ func (a *applier) served(m *provisionrv1.Machine) {
 	a.Put(slot)
 }
 
-// end writes a machine that is gone, and gives back what it held.
-func (a *applier) end(m *provisionrv1.Machine) {
+// putGone stores a machine that is gone, and frees its resources.
+func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
 	s.Deadline = nil
 	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
@@ -139,8 +139,7 @@ func (a *applier) end(m *provisionrv1.Machine) {
 	a.release(m)
 }
 
-// loseMachines ends the records of a provider's machines as if it had said that they are absent. Those that it was never
-// asked for go on waiting.
+// loseMachines marks a provider's machines as gone without its confirmation. Machines that were never launched keep waiting.
 func (a *applier) loseMachines(provider string) *errs.Error {
 	if a.Provider(provider) == nil {
 		return notFound("provider", provider)
@@ -156,7 +155,7 @@ func (a *applier) loseMachines(provider string) *errs.Error {
 		}
 		s := m.Status
 		s.Phase, s.Reason, s.Since, s.Lost = provisionrv1.Phase_PHASE_GONE, "declared lost with provider "+provider, a.now, true
-		a.end(m)
+		a.putGone(m)
 		a.names = true
 		a.phaseEvent(m)
 		lost++
@@ -176,13 +175,12 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 	a.event("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, "", m)
 }
 
-// ownNetwork names the routing domain of a machine whose pool has no network: its provider's, in which addresses are
-// unique too.
+// ownNetwork returns the routing domain of a machine without a network. Its address is unique within its provider.
 func ownNetwork(m *provisionrv1.Machine) string {
 	return state.ProviderDomain(m.GetSpec().GetProvider())
 }
 
-// setAddresses records the addresses that the provider gave a machine; an empty one stays what it was.
+// setAddresses records the addresses that the provider gave a machine. Empty arguments change nothing.
 func (a *applier) setAddresses(m *provisionrv1.Machine, address, address6 string) *errs.Error {
 	if address != "" {
 		if err := a.setAddress(m, address); err != nil {
@@ -235,7 +233,7 @@ func (a *applier) setAddress(m *provisionrv1.Machine, address string) *errs.Erro
 	return nil
 }
 
-// exchangeAddress has a machine claim an address instead of another one, which may be empty.
+// exchangeAddress claims addr for a machine and releases its previous address, if any.
 func (a *applier) exchangeAddress(m *provisionrv1.Machine, before string, addr netip.Addr) (string, *errs.Error) {
 	id, domain := m.GetMetadata().GetName(), m.GetSpec().GetNetwork()
 	if domain == "" {

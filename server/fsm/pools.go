@@ -33,8 +33,7 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	return nil
 }
 
-// replacePool writes a pool, the slots that its size asks for, and its names. The leaver is the number of a machine that is to go first
-// where the pool is smaller than before; 0 leaves the choice.
+// replacePool stores a pool with its slots and names. If the pool shrinks, leaver is the number of the machine to remove first, or 0.
 func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *errs.Error {
 	name, size := pool.GetMetadata().GetName(), pool.GetSpec().GetSize()
 	if size > MaxPoolSize {
@@ -66,7 +65,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		a.releaseNames(present, pool)
 	}
 	pool.Initializations = present.GetInitializations()
-	a.roll(present, pool, leaver)
+	a.startRollout(present, pool, leaver)
 	a.Put(pool)
 	for n := range a.PoolNames(pool) {
 		if err := a.claimName(n); err != nil {
@@ -78,7 +77,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	return a.fitSlots(pool)
 }
 
-// releaseNames gives back the names that a pool has and will not have.
+// releaseNames frees the names that the pool's new spec no longer has.
 func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
 	kept := slices.Collect(a.PoolNames(pool))
 	for n := range a.PoolNames(present) {
@@ -114,7 +113,7 @@ func (a *applier) hasMachines(pool string) bool {
 
 func slotName(pool string, index uint32) string { return fmt.Sprintf("%s-%d", pool, index) }
 
-// fitSlots makes the slots of the pool's members and drops other free ones.
+// fitSlots creates the slots of the pool's members and drops other free slots.
 func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 	name := pool.GetMetadata().GetName()
 	zone := a.Zone(a.ZoneName(pool))
@@ -139,7 +138,7 @@ func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 	return nil
 }
 
-// dropSlots removes the free slots of a pool whose numbers it is not to have.
+// dropSlots removes a pool's unwanted slots if they are free.
 func (a *applier) dropSlots(pool *provisionrv1.Pool, unwanted func(number uint32) bool) {
 	for _, slot := range slices.Collect(a.SlotsOf(pool.GetMetadata().GetName())) {
 		if slot.GetHolder() == "" && unwanted(slot.GetIndex()) {

@@ -9,8 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// beginReboot records that a machine is asked to boot again. The boot id keeps a request that comes late from rebooting the
-// machine a second time.
+// beginReboot records a reboot request. The boot id keeps a delayed request from causing a second reboot.
 func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {
@@ -31,13 +30,13 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 		return errs.New(errs.Invalid, "the reboot of machine %s needs a deadline in the future", slot)
 	}
 	if s.GetPhase() == provisionrv1.Phase_PHASE_READY {
-		if err := a.hasTurn(m); err != nil {
+		if err := a.checkBudget(m); err != nil {
 			return err
 		}
 	}
 	s.Reboot = &provisionrv1.Reboot{BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)
-	a.names = true // it leaves the names that it shares
+	a.names = true // A rebooting machine leaves its pool's shared names.
 	message := slot + " is being rebooted"
 	if s.GetReboot().GetReason() != "" {
 		message += ": " + s.GetReboot().GetReason()
@@ -46,8 +45,7 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	return nil
 }
 
-// endReboot ends the reboot of a machine, which the caller writes, once the agent is there with another boot id, or its time
-// is over.
+// endReboot closes a reboot once the boot id has changed or the deadline has passed. The caller stores m.
 func (a *applier) endReboot(m *provisionrv1.Machine) {
 	r, slot := m.GetStatus().GetReboot(), m.GetSpec().GetSlot()
 	if r == nil {

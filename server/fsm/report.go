@@ -16,8 +16,7 @@ const (
 	maxReportProofs  = 4096
 	maxReportEvents  = 64
 	maxMachineProofs = 1024
-	// maxOwnProofs and maxPeerProofs are of one observer, about itself and about each other machine: no machine can fill
-	// another's table.
+	// maxOwnProofs and maxPeerProofs limit one observer's proofs about itself and about each peer, so that it cannot crowd out others.
 	maxOwnProofs  = 256
 	maxPeerProofs = 16
 )
@@ -50,12 +49,12 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		a.setFacts(m, c.GetFacts())
 	case waitsForVpn(m):
 		if pool := a.Pool(m.GetSpec().GetPool()); pool.GetSpec().GetVpn() != nil {
-			// That there still is no address was said when it was not there first.
+			// The first failure was already recorded as an event.
 			_, _ = a.enterVpn(pool, m, nil)
 		}
 	}
 	if c.GetAgent() != nil || c.GetFacts() != nil {
-		a.telling(m)
+		a.noteFactsInDNS(m)
 		a.Put(m)
 	}
 	for _, p := range c.GetProofs()[:min(len(c.GetProofs()), maxReportProofs)] {
@@ -69,8 +68,8 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	return nil
 }
 
-// telling marks names as changed if storing m will change the facts published for it in DNS. Call it before storing m.
-func (a *applier) telling(m *provisionrv1.Machine) {
+// noteFactsInDNS marks names as changed if storing m will change the facts published for it in DNS. Call it before storing m.
+func (a *applier) noteFactsInDNS(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	if a.Slot(m.GetSpec().GetSlot()).GetHolder() == id && !dnszone.SameFacts(a.Machine(id), m) {
 		a.names = true
@@ -120,7 +119,7 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 	}
 }
 
-// hasRoom says whether one more proof of an observer about a machine is kept.
+// hasRoom reports whether the limits allow another proof by an observer about a machine.
 func (a *applier) hasRoom(id, observer string) bool {
 	own, all := 0, 0
 	for p := range a.Proofs(id) {
@@ -146,7 +145,7 @@ func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv
 	}
 }
 
-// cleanEvent copies an event from outside within bounds. Its version, and what is unset, is filled in by addEvent.
+// cleanEvent returns a truncated copy of an untrusted event. addEvent fills in its version and unset fields.
 func cleanEvent(e *provisionrv1.Event) *provisionrv1.Event {
 	c := &provisionrv1.Event{
 		Time: e.GetTime(), Reason: clip(e.GetReason(), maxName), Message: clip(e.GetMessage(), maxMessage), Warning: e.GetWarning(),

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// revoke takes the trust from a certificate or a key. Again is no error.
+// revoke revokes a certificate or a key. It is idempotent.
 func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	id := wanted.GetId()
 	kind, _, cut := strings.Cut(id, "/")

@@ -14,12 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxRevisions is how many revisions of a pool are kept beside those that machines have.
+// maxRevisions is how many revisions of a pool are kept, in addition to those in use.
 const maxRevisions = 20
 
-// roll records a new generation's revision and starts its rollout, before the pool is stored. The trial is skipped if the change does
+// startRollout records a new generation's revision and starts its rollout, before the pool is stored. The trial is skipped if the change does
 // not affect machines, was proven before, or no machine is in service yet.
-func (a *applier) roll(present, pool *provisionrv1.Pool, leaver uint32) {
+func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) {
 	pool.Rollout = present.GetRollout()
 	generation := pool.GetMetadata().GetGeneration()
 	if a.FeatureLevel() < state.LevelProven || present.GetMetadata().GetGeneration() == generation {
@@ -34,21 +34,21 @@ func (a *applier) roll(present, pool *provisionrv1.Pool, leaver uint32) {
 		if a.serves(pool.GetMetadata().GetName()) {
 			if !a.triedBefore(present, pool) {
 				r.Settled = state.Wanted(present, nil)
-				a.goOn(present, pool, r)
+				a.continueTrial(present, pool, r)
 			}
 			if pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
 				r.Members = state.Members(present)
 			}
 		}
 	}
-	r.Away, r.Top = a.leave(present, pool.GetSpec().GetSize(), r.Members, leaver)
+	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
 	pool.Rollout = r
 	a.Put(&provisionrv1.Revision{Pool: pool.GetMetadata().GetName(), Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller()})
 	a.forgetRevisions(pool)
 }
 
-// goOn carries the trial's state over to a generation with the same machine configuration, for example after scaling.
-func (a *applier) goOn(present, pool *provisionrv1.Pool, r *provisionrv1.Rollout) {
+// continueTrial carries the trial's state over to a generation with the same machine configuration, for example after scaling.
+func (a *applier) continueTrial(present, pool *provisionrv1.Pool, r *provisionrv1.Rollout) {
 	before := present.GetRollout()
 	if before == nil || !proto.Equal(ofMachines(present.GetSpec()), ofMachines(pool.GetSpec())) {
 		return
@@ -59,7 +59,7 @@ func (a *applier) goOn(present, pool *provisionrv1.Pool, r *provisionrv1.Rollout
 	}
 }
 
-// serves says whether something may depend on a pool.
+// serves reports whether any slot of a pool has served.
 func (a *applier) serves(pool string) bool {
 	for slot := range a.SlotsOf(pool) {
 		if slot.GetServed() || a.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
@@ -109,8 +109,8 @@ func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
 	}
 }
 
-// rolling returns a copy of a pool with a mutable rollout. The specification is shared.
-func (a *applier) rolling(name string, generation uint64) (*provisionrv1.Pool, *errs.Error) {
+// editRollout returns a copy of a pool with a mutable rollout. The specification is shared.
+func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Pool, *errs.Error) {
 	present := a.Pool(name)
 	switch {
 	case present == nil:
@@ -133,9 +133,9 @@ func (a *applier) rolling(name string, generation uint64) (*provisionrv1.Pool, *
 	}, nil
 }
 
-// releaseGeneration gives the present generation to machines before the others, or settles it.
+// releaseGeneration gives the current generation to machines before the others, or settles it.
 func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error {
-	pool, err := a.rolling(c.GetPool(), c.GetGeneration())
+	pool, err := a.editRollout(c.GetPool(), c.GetGeneration())
 	if err != nil {
 		return err
 	}
@@ -184,11 +184,11 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 		return errs.New(errs.Invalid, "the turn of machine %s needs a deadline in the future", slot)
 	}
 	if s.GetPhase() == provisionrv1.Phase_PHASE_READY {
-		if err := a.hasTurn(m); err != nil {
+		if err := a.checkBudget(m); err != nil {
 			return err
 		}
-	} else if mending := a.mending(pool); mending >= max(1, state.MaxUnavailable(pool)) {
-		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, mending)
+	} else if repairing := a.repairing(pool); repairing >= max(1, state.MaxUnavailable(pool)) {
+		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, repairing)
 	}
 	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)
@@ -196,9 +196,9 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	return nil
 }
 
-// hasTurn refuses to take a machine that serves away while its pool cannot do without it. Two that were decided at the same time each
-// saw the other's machine serve.
-func (a *applier) hasTurn(m *provisionrv1.Machine) *errs.Error {
+// checkBudget refuses to interrupt a ready machine if that would exceed maxUnavailable. The FSM must check this, because two concurrent
+// decisions each see the other's machine as ready.
+func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	pool := a.Pool(m.GetSpec().GetPool())
 	if pool == nil || m.GetStatus().GetTurn() != nil {
 		return nil
@@ -210,8 +210,8 @@ func (a *applier) hasTurn(m *provisionrv1.Machine) *errs.Error {
 	return nil
 }
 
-// mending counts the machines of a pool that do not serve and have a turn.
-func (a *applier) mending(pool *provisionrv1.Pool) int {
+// repairing counts a pool's machines that have a turn and are not ready.
+func (a *applier) repairing(pool *provisionrv1.Pool) int {
 	n := 0
 	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
 		if s := m.GetStatus(); s.GetTurn() != nil && s.GetPhase() != provisionrv1.Phase_PHASE_READY {
@@ -240,40 +240,40 @@ func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
 	return nil
 }
 
-// steerRollout changes how a rollout goes on, or all of them.
+// steerRollout updates a pool's rollout. Without a pool, it pauses or resumes all rollouts.
 func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	if c.GetPool() == "" {
 		return a.pauseAll(c)
 	}
-	pool, err := a.rolling(c.GetPool(), c.GetGeneration())
+	pool, err := a.editRollout(c.GetPool(), c.GetGeneration())
 	if err != nil {
 		return err
 	}
 	name, r := c.GetPool(), pool.Rollout
-	said := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
+	record := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
 	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
 		r.Failed = clip(c.GetFailed(), maxName)
 		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {
-			said("RolloutHalted", fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted()), true)
+			record("RolloutHalted", fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted()), true)
 		} else {
 			r.Since = a.now
-			said("RolloutResumed", fmt.Sprintf("generation %d of pool %s goes on", pool.GetMetadata().GetGeneration(), name), false)
+			record("RolloutResumed", fmt.Sprintf("generation %d of pool %s is resumed", pool.GetMetadata().GetGeneration(), name), false)
 		}
 	}
 	if c.Paused != nil && r.GetPaused() != c.GetPaused() {
 		if r.Paused = clip(c.GetPaused(), maxDetail); r.Paused != "" {
-			said("RolloutPaused", fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused()), true)
+			record("RolloutPaused", fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused()), true)
 		} else {
-			said("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
+			record("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
 		}
 	}
 	if generation := pool.GetMetadata().GetGeneration(); c.GetApproved() && r.GetApproved() != generation {
 		r.Approved = generation
-		said("RolloutApproved", fmt.Sprintf("generation %d of pool %s goes on after its first wave", generation, name), false)
+		record("RolloutApproved", fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name), false)
 	}
 	if generation := pool.GetMetadata().GetGeneration(); c.GetAtOnce() && r.GetAtOnce() != generation {
 		r.Settled, r.AtOnce, r.Halted, r.Failed = generation, generation, "", ""
-		said("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d together: a person asked for it", name, generation), true)
+		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
 	}
 	if c.GetDone() {
 		a.proveRevision(pool)
@@ -285,7 +285,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	return nil
 }
 
-// setMembers is the next step on the way to a pool's size.
+// setMembers moves the number of members one step towards the pool's size.
 func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Error {
 	name, r, size := pool.GetMetadata().GetName(), pool.Rollout, pool.GetSpec().GetSize()
 	if low, high := min(r.GetMembers(), size), max(r.GetMembers(), size); members < low || members > high {
@@ -294,11 +294,11 @@ func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Erro
 	r.Members = members
 	a.Put(pool)
 	a.names = true
-	a.event("PoolResized", fmt.Sprintf("pool %s goes on to %d of %d machines", name, members, size), false, name, nil)
+	a.event("PoolResized", fmt.Sprintf("pool %s is resizing to %d of %d machines", name, members, size), false, name, nil)
 	return a.fitSlots(pool)
 }
 
-// proveRevision notes that the present generation was true on all machines of its pool.
+// proveRevision records that the current generation is proven on all machines of its pool.
 func (a *applier) proveRevision(pool *provisionrv1.Pool) {
 	name, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
 	r := a.Revision(name, generation)
@@ -330,7 +330,7 @@ func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
 	return nil
 }
 
-// replaceMachine notes, or takes back, that a person wants another machine in the place of one.
+// replaceMachine records or cancels a user's request to replace a machine.
 func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {
@@ -348,7 +348,7 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	if m.Status.Replace == "" {
 		a.event("ReplacementCancelled", slot+" stays", false, "", m)
 	} else {
-		a.event("ReplacementAsked", fmt.Sprintf("%s is to be replaced: %s", slot, m.GetStatus().GetReplace()), false, "", m)
+		a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace()), false, "", m)
 	}
 	return nil
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxTold bounds the machines that an event names.
-const maxTold = 10
+// maxNamed bounds the machines that an event names.
+const maxNamed = 10
 
-// removeMachine makes a pool smaller by the machine that a person named.
+// removeMachine shrinks a pool by one specific machine.
 func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	m, err := a.machine(c.GetId())
 	if err != nil {
@@ -32,10 +32,10 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	case !state.Stays(present, number):
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	case a.Slot(slot).GetHolder() != c.GetId():
-		return errs.New(errs.Conflict, "%s is another machine by now", slot).WithHint("check again which one should be removed")
+		return errs.New(errs.Conflict, "%s now belongs to another machine", slot).WithHint("check again which one should be removed")
 	case state.Members(present) < size:
 		return errs.New(errs.Conflict, "pool %s is on its way from %d machines to %d", name, state.Members(present), size).
-			WithHint("try again when it is there, or scale it back first")
+			WithHint("try again when the resize has finished, or scale it back first")
 	}
 	return a.resize(present, size-1, number)
 }
@@ -62,8 +62,8 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 		}
 	}
 	switch n := len(leaving); {
-	case n > maxTold:
-		text += fmt.Sprintf(", without %s and %d more", strings.Join(leaving[:maxTold], ", "), n-maxTold)
+	case n > maxNamed:
+		text += fmt.Sprintf(", without %s and %d more", strings.Join(leaving[:maxNamed], ", "), n-maxNamed)
 	case n > 0:
 		text += ", without " + strings.Join(leaving, ", ")
 	}
@@ -71,9 +71,9 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	return nil
 }
 
-// leave selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
+// chooseLeavers selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
 // Busy machines go last.
-func (a *applier) leave(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
+func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
 	case size >= before && min(size, members) >= r.GetTop():
@@ -95,7 +95,7 @@ func (a *applier) leave(present *provisionrv1.Pool, size, members, leaver uint32
 	return state.Leave(present, numbers[size:], members == size)
 }
 
-// serving says whether the machine of a slot serves, or is only away by our own doing.
+// serving reports whether a slot's machine is ready, or is down only for a turn or a reboot.
 func (a *applier) serving(slot *provisionrv1.Slot) bool {
 	s := a.Machine(slot.GetHolder()).GetStatus()
 	return s.GetPhase() == provisionrv1.Phase_PHASE_READY || s.GetTurn() != nil || s.GetReboot() != nil

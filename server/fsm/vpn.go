@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// parseVpn returns the range of a Vpn. It has room for two addresses at least, beside its first and its last.
+// parseVpn returns a VPN's range, which must have at least two usable addresses.
 func parseVpn(v *provisionrv1.Vpn) (netip.Prefix, *errs.Error) {
 	name, cidr := v.GetMetadata().GetName(), v.GetSpec().GetCidr()
 	prefix, err := netip.ParsePrefix(cidr)
@@ -28,8 +28,7 @@ func parseVpn(v *provisionrv1.Vpn) (netip.Prefix, *errs.Error) {
 	return prefix, nil
 }
 
-// checkRoutes parses ranges that are reached through a Vpn. One that lies within the Vpn's own range would take addresses from
-// it; a wider one is only used for what is outside.
+// checkRoutes validates a VPN's routes. A route within the VPN's own range would shadow its addresses, but a wider one does not.
 func checkRoutes(what string, own netip.Prefix, routes []string) *errs.Error {
 	for _, text := range routes {
 		route, err := netip.ParsePrefix(text)
@@ -57,7 +56,7 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	if err := checkRoutes("vpn "+name, prefix, wanted.GetSpec().GetRoutes()); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return a.apart("vpn", name, prefix) }); err != nil {
+	if err := a.judge(func() *errs.Error { return a.checkOverlap("vpn", name, prefix) }); err != nil {
 		return err
 	}
 	if present == nil && count(a.Vpns(), maxObjects) >= maxObjects {
@@ -72,8 +71,8 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	return nil
 }
 
-// apart refuses a range that overlaps a network or a vpn, other than its own. A range that is not known yet overlaps nothing.
-func (a *applier) apart(kind, name string, prefix netip.Prefix) *errs.Error {
+// checkOverlap refuses a range that overlaps another network or VPN. A range that is not known yet overlaps nothing.
+func (a *applier) checkOverlap(kind, name string, prefix netip.Prefix) *errs.Error {
 	conflict := func(otherKind, other string, theirs netip.Prefix) *errs.Error {
 		if kind == otherKind && name == other || !theirs.IsValid() || !prefix.IsValid() || !theirs.Overlaps(prefix) {
 			return nil
@@ -97,7 +96,7 @@ func (a *applier) apart(kind, name string, prefix netip.Prefix) *errs.Error {
 	return nil
 }
 
-// keepsVpnAddresses refuses another range while addresses are in use; one that the present one is a part of may follow.
+// keepsVpnAddresses allows a range only to grow while its addresses are in use.
 func (a *applier) keepsVpnAddresses(present *provisionrv1.Vpn, prefix netip.Prefix) *errs.Error {
 	was, err := netip.ParsePrefix(present.GetSpec().GetCidr())
 	if err != nil || prefix.Bits() <= was.Bits() && prefix.Contains(was.Addr()) {
@@ -128,28 +127,28 @@ func (a *applier) vpnAddresses(vpn string) []netip.Addr {
 	return used
 }
 
-// vpnRoom hands out the free addresses of a Vpn, the lowest first, the first and the last of the range left out. It does not see
-// addresses released after its creation.
-type vpnRoom struct {
+// vpnAllocator allocates a VPN's free addresses in ascending order, except the first and last of the range. It does not see addresses that are
+// released after its creation.
+type vpnAllocator struct {
 	vpn    string
 	prefix netip.Prefix
 	used   map[netip.Addr]bool
 	next   netip.Addr
 }
 
-func (a *applier) vpnRoom(v *provisionrv1.Vpn) (*vpnRoom, *errs.Error) {
+func (a *applier) vpnAllocator(v *provisionrv1.Vpn) (*vpnAllocator, *errs.Error) {
 	prefix, err := parseVpn(v)
 	if err != nil {
 		return nil, err
 	}
-	r := &vpnRoom{vpn: v.GetMetadata().GetName(), prefix: prefix, used: map[netip.Addr]bool{}, next: prefix.Addr().Next()}
+	r := &vpnAllocator{vpn: v.GetMetadata().GetName(), prefix: prefix, used: map[netip.Addr]bool{}, next: prefix.Addr().Next()}
 	for _, address := range a.vpnAddresses(r.vpn) {
 		r.used[address] = true
 	}
 	return r, nil
 }
 
-func (r *vpnRoom) take() (string, *errs.Error) {
+func (r *vpnAllocator) allocate() (string, *errs.Error) {
 	for r.used[r.next] {
 		r.next = r.next.Next()
 	}
@@ -162,11 +161,11 @@ func (r *vpnRoom) take() (string, *errs.Error) {
 }
 
 func (a *applier) freeVpnAddress(v *provisionrv1.Vpn) (string, *errs.Error) {
-	room, err := a.vpnRoom(v)
+	room, err := a.vpnAllocator(v)
 	if err != nil {
 		return "", err
 	}
-	return room.take()
+	return room.allocate()
 }
 
 func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.Error {
@@ -187,7 +186,7 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 	if err := checkRoutes("vpn peer "+name, prefix, spec.GetRoutes()); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return a.peerIsApart(name, spec) }); err != nil {
+	if err := a.judge(func() *errs.Error { return a.checkPeerUnique(name, spec) }); err != nil {
 		return err
 	}
 	if present == nil && count(a.VpnPeers(), maxObjects) >= maxObjects {
@@ -204,9 +203,9 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 	return nil
 }
 
-// peerIsApart refuses a key or route used by another node of the Vpn: WireGuard identifies nodes by key and routes each range to only
+// checkPeerUnique refuses a key or route used by another node of the Vpn: WireGuard identifies nodes by key and routes each range to only
 // one.
-func (a *applier) peerIsApart(name string, spec *provisionrv1.VpnPeerSpec) *errs.Error {
+func (a *applier) checkPeerUnique(name string, spec *provisionrv1.VpnPeerSpec) *errs.Error {
 	if !validVpnKey(spec.GetPublicKey()) {
 		return errs.New(errs.Invalid, "vpn peer %s: %q is not a public key", name, clip(spec.GetPublicKey(), maxName)).
 			WithHint("a key is 32 bytes in base64, as `wg pubkey` prints them")
@@ -258,9 +257,8 @@ func (a *applier) deleteVpnPeer(name string) *errs.Error {
 	return nil
 }
 
-// joinVpn gives a machine, which the caller writes, an address of its pool's Vpn once its key is known, and takes back one of a
-// Vpn that the pool is not in. Where no address is free the machine gets none, and its report is still accepted. It gets one with a
-// later report, or when the Vpn grows or loses a peer.
+// joinVpn assigns a machine an address in its pool's VPN once its key is known, and removes one from a former VPN. The caller stores m. If
+// none is free, the report is still accepted; a later report, a larger range or a deleted peer assigns one.
 func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	slot := m.GetSpec().GetSlot()
 	switch joined, err := a.enterVpn(pool, m, nil); {
@@ -271,8 +269,8 @@ func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	}
 }
 
-// enterVpn is joinVpn without events. The room is that of the pool's Vpn, or nil.
-func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, room *vpnRoom) (joined bool, err *errs.Error) {
+// enterVpn is joinVpn without events. room is the allocator of the pool's VPN, or nil.
+func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, room *vpnAllocator) (joined bool, err *errs.Error) {
 	s, vpn := m.Status, a.Vpn(pool.GetSpec().GetVpn().GetName())
 	if s.GetVpn() != "" && s.GetVpn() != vpn.GetMetadata().GetName() {
 		s.Vpn, s.VpnAddress = "", ""
@@ -286,11 +284,11 @@ func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, roo
 		}
 	}
 	if room == nil {
-		if room, err = a.vpnRoom(vpn); err != nil {
+		if room, err = a.vpnAllocator(vpn); err != nil {
 			return false, err
 		}
 	}
-	address, err := room.take()
+	address, err := room.allocate()
 	if err != nil {
 		return false, err
 	}
@@ -298,7 +296,7 @@ func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, roo
 	return true, nil
 }
 
-// waitsForVpn says that a machine could have an address and has none.
+// waitsForVpn reports whether a machine has a VPN key but no address.
 func waitsForVpn(m *provisionrv1.Machine) bool {
 	s := m.GetStatus()
 	return s.GetVpn() == "" && s.GetFacts().GetVpnPublicKey() != "" && s.GetPhase() != provisionrv1.Phase_PHASE_GONE
@@ -324,9 +322,9 @@ func (a *applier) fitVpn(present, pool *provisionrv1.Pool) {
 // enterAll adds machines of a pool to its Vpn. It records a single event, since there may be thousands.
 func (a *applier) enterAll(pool *provisionrv1.Pool, which func(*provisionrv1.Machine) bool) {
 	name, vpn := pool.GetMetadata().GetName(), a.Vpn(pool.GetSpec().GetVpn().GetName())
-	var room *vpnRoom
+	var room *vpnAllocator
 	if vpn != nil {
-		room, _ = a.vpnRoom(vpn) // without one each machine meets the error itself
+		room, _ = a.vpnAllocator(vpn) // enterVpn reports the error for each machine.
 	}
 	given, missing, why := 0, 0, ""
 	for _, row := range slices.Collect(a.MachinesOf(name)) {

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// judge runs a check of one object against others: at once, or from [state.LevelWholeRequest] on when all of the request are written.
+// judge runs a check that compares objects. From [state.LevelWholeRequest] on, it is deferred until the whole request is written.
 func (a *applier) judge(check func() *errs.Error) *errs.Error {
 	if a.FeatureLevel() < state.LevelWholeRequest {
 		return check()
@@ -19,9 +19,9 @@ func (a *applier) judge(check func() *errs.Error) *errs.Error {
 	return nil
 }
 
-// sized returns the objects with the sizes of pools that keep theirs or scale automatically. Concurrent scaling is ordered before
+// withSizes returns the objects with the sizes of pools that keep theirs or scale automatically. Concurrent scaling is ordered before
 // or after this request and is never lost.
-func (a *applier) sized(objects []*provisionrv1.Object) []*provisionrv1.Object {
+func (a *applier) withSizes(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	objects = slices.Clone(objects)
 	for i, o := range objects {
 		p := o.GetPool()
@@ -34,8 +34,8 @@ func (a *applier) sized(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	return objects
 }
 
-// letGo gives back the names that pools have and will not have, so that other objects of the request can take them.
-func (a *applier) letGo(objects []*provisionrv1.Object) {
+// releaseDroppedNames frees the names that pools are about to lose, so that other objects of the request can take them.
+func (a *applier) releaseDroppedNames(objects []*provisionrv1.Object) {
 	for _, o := range objects {
 		pool := o.GetPool()
 		present := a.Pool(pool.GetMetadata().GetName())
@@ -45,7 +45,7 @@ func (a *applier) letGo(objects []*provisionrv1.Object) {
 		a.releaseNames(present, pool)
 		size := pool.GetSpec().GetSize()
 		after := &provisionrv1.Pool{Spec: pool.GetSpec(), Rollout: &provisionrv1.Rollout{Members: size}}
-		after.Rollout.Away, after.Rollout.Top = a.leave(present, size, size, 0)
+		after.Rollout.Away, after.Rollout.Top = a.chooseLeavers(present, size, size, 0)
 		a.dropSlots(present, func(number uint32) bool { return !state.Stays(after, number) })
 	}
 }

@@ -63,7 +63,7 @@ func describeAnswer(answer *provisionrv1.ApprovalAnswer) string {
 	return fmt.Sprintf("%s by %s at %s", verb, answer.GetCaller().GetName(), answer.GetTime().AsTime().Format(time.RFC3339))
 }
 
-// lastAnswer returns a clause that tells a latecomer who decided, or "" if nobody has.
+// lastAnswer returns a clause that names the latest answer to an approval, or "".
 func lastAnswer(r *provisionrv1.WorkflowRun) string {
 	for _, s := range slices.Backward(r.GetSteps()) {
 		if answers := s.GetGate().GetAnswers(); len(answers) > 0 {

@@ -22,7 +22,7 @@ const (
 	maxZoneKeys = 20000
 	// maxKeysOf bounds the keys of an origin: an answer with all of them and their signatures fits a UDP message.
 	maxKeysOf = 5
-	// maxKeyCiphertext is a private key and what its encryption adds, in bytes.
+	// maxKeyCiphertext limits an encrypted private key, in bytes.
 	maxKeyCiphertext = 256
 	// publicKeySize is that of ECDSA P-256 (RFC 6605 section 4), in bytes.
 	publicKeySize = 64
@@ -33,8 +33,8 @@ const (
 // validOrigin reports whether s is the name of a zone; those of classless ranges have a slash (RFC 2317).
 func validOrigin(s string) bool { return validRecordName(strings.ReplaceAll(s, "/", "x")) }
 
-// putZoneKey creates a DNSSEC key, or moves it on. The first key of an origin is active at once; each further one is published
-// before, so that an origin that has keys always has an active one, and at most one that is published.
+// putZoneKey creates or updates a DNSSEC key. An origin's first key is active immediately, and later ones are published first. So an origin
+// with keys always has one active key and at most one published key.
 func (a *applier) putZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	switch signed := wanted.GetSigned(); {
@@ -111,7 +111,7 @@ func (a *applier) moveZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error
 	return nil
 }
 
-// putKey writes a key that begins another state.
+// putKey stores a key in a new state.
 func (a *applier) putKey(key *provisionrv1.ZoneKey, to string, signed *timestamppb.Timestamp) {
 	key.State, key.Since, key.Signed = to, a.now, nil
 	if to == state.KeyActive {
@@ -134,7 +134,7 @@ func (a *applier) keyIn(origin, in string) *provisionrv1.ZoneKey {
 	return nil
 }
 
-// removeZoneKey forgets a key that no signature needs any more: one that is retired, or any of a zone that is not to be signed.
+// removeZoneKey deletes a key that is retired or whose zone is no longer signed.
 func (a *applier) removeZoneKey(name string) *errs.Error {
 	key := a.ZoneKey(clip(safeKey(name), 2*maxFullName))
 	if key == nil {
@@ -150,7 +150,7 @@ func (a *applier) removeZoneKey(name string) *errs.Error {
 	return nil
 }
 
-// resealZoneKeys replaces the ciphertexts of zone keys by those that another data key made of the same keys.
+// resealZoneKeys stores zone keys that were re-encrypted with a new data key.
 func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provisionrv1.ZoneKey) *errs.Error {
 	for _, wanted := range zoneKeys {
 		name := clip(safeKey(wanted.GetMetadata().GetName()), 2*maxFullName)

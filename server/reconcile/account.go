@@ -16,24 +16,23 @@ import (
 const (
 	steadyPage   = 3 * time.Second
 	changingPage = 500 * time.Millisecond
-	// listRest is the least time between two lists, however often one is asked for.
+	// listRest is the minimum time between two lists, even if they are requested early.
 	listRest = 250 * time.Millisecond
 )
 
 // account is a term's state for one provider: concurrency limits and the latest lists. Rate limiting is left to the provider.
 type account struct {
 	name string
-	// begins, launches and changes bound the calls in flight. They are apart: a launch may take minutes, and a deletion must
-	// not wait for it.
+	// begins, launches and changes limit the calls in flight. They are separate so that a slow launch does not delay a deletion.
 	begins, launches, changes chan struct{}
-	// pausedUntil holds back all changing calls after the provider asked for it.
+	// pausedUntil is when mutating calls may resume after the provider throttled or rejected one.
 	pausedUntil time.Time
 	// refused holds the authorization error of each operation that the provider rejects.
 	refused map[Op]string
 	// owner is the member that the provider runs on.
 	owner   string
 	listing Listing
-	// failing says since when there is no complete list.
+	// failing is set while listing fails.
 	failing Unanswered
 	groups  Groups
 	// pacing sets the lister's pace, kick requests an early list, and regroup a list of firewall groups. Each buffers one value.
@@ -57,7 +56,7 @@ type listed struct {
 // population summarizes a provider's machines, to choose how often to list them.
 type population struct {
 	machines int
-	// changing says that machines come or go, so that lists must be fresh.
+	// changing is set while machines start or stop, which needs fresh lists.
 	changing bool
 }
 
@@ -119,7 +118,7 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 			delete(t.accounts, name)
 		}
 	}
-	t.reconsider(s, all)
+	t.retryRefusals(s, all)
 	deleteIf(t.Firewalls, func(pool string) bool {
 		if s.Pool(pool) != nil {
 			return false
@@ -161,7 +160,7 @@ func nudge(kick chan<- struct{}) {
 	}
 }
 
-// list lists a provider until ctx ends: at first at once, then at each interval and when kicked.
+// list lists a provider immediately, then at each interval and on request, until ctx ends.
 func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <-chan struct{}) {
 	now := pace{t.ListInterval, listRest}
 	timer := time.NewTimer(0)
@@ -217,7 +216,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Li
 			l.add(instance)
 		}
 	}
-	// A provider that stops early at a cancelled context without saying so has not listed everything.
+	// A provider may stop at a cancelled context without returning an error.
 	if err := ctx.Err(); err != nil {
 		return unknown, err
 	}
@@ -284,7 +283,7 @@ func (t *term) recordListing(l *listed, err error) {
 	}
 	for id := range l.listing.Instances {
 		key := instanceKey(l.provider, id)
-		if _, known := t.Unexplained[key]; !known && !explained(s.Machine(id)) {
+		if _, known := t.Unexplained[key]; !known && !liveRecord(s.Machine(id)) {
 			t.Unexplained[key] = l.listing.Started
 		}
 	}
@@ -303,7 +302,7 @@ func (t *term) trackAuthorization(a *account, op Op, err error) {
 		}
 		return
 	}
-	if _, said := a.refused[op]; !said {
+	if _, recorded := a.refused[op]; !recorded {
 		t.queueEvent(&provisionrv1.Event{
 			Reason: "ProviderUnauthorized", Warning: true, Message: "provider " + a.name + " refuses the credentials: " + err.Error(),
 		})

@@ -23,7 +23,7 @@ const (
 	Create Op = "create"
 	// Ensure makes a network usable: Network, Provider, Generation.
 	Ensure Op = "ensure"
-	// Begin asks what is on offer and commits a launch request: Machine, Provider, Attempt, Deadline.
+	// Begin gets an offer and commits a launch request: Machine, Provider, Attempt, Deadline.
 	Begin Op = "begin"
 	// Launch asks the provider for the machine: Machine, Provider, Attempt.
 	Launch Op = "launch"
@@ -35,7 +35,7 @@ const (
 	Terminate Op = "terminate"
 	// Prune deletes all instances of a machine but one: Machine, Provider, ProviderID.
 	Prune Op = "prune"
-	// Identify records which instance a machine is: Machine, ProviderID, Phase (the present one).
+	// Identify records a machine's instance: Machine, ProviderID, Phase (unchanged).
 	Identify Op = "identify"
 	// HandOver gives a slot from its holder to its heir: Pool, Index, Machine (the holder), Heir, Reason.
 	HandOver Op = "hand over"
@@ -47,7 +47,7 @@ const (
 	DeleteFirewall Op = "delete firewall"
 	// Reboot reboots a machine: Machine, BootID, Reason, and Deadline if the reboot is not committed yet.
 	Reboot Op = "reboot"
-	// Release gives a pool's newest generation to machines, or to all where none is named: Pool, Generation, Machines.
+	// Release gives a pool's newest generation to the named machines, or to all if none is named: Pool, Generation, Machines.
 	Release Op = "release"
 	// BeginTurn lets a machine interrupt what it serves: Pool, Machine, Reason, Deadline. EndTurn ends that: Pool, Machine, Since.
 	BeginTurn Op = "begin turn"
@@ -64,11 +64,11 @@ const (
 	Autoscale Op = "autoscale"
 	// Expire ends a pool whose ttl is over: Pool.
 	Expire Op = "expire"
-	// Leave runs the command before a machine goes: Pool, Machine, Since, Deadline.
+	// Leave runs the beforeLeaving command: Pool, Machine, Since, Deadline.
 	Leave Op = "leave"
 	// UpgradeAgent upgrades an agent to the servers' agent binary: Pool, Machine.
 	UpgradeAgent Op = "upgrade agent"
-	// Reap deletes an instance that no record explains: Machine, Provider, ProviderID.
+	// Reap deletes an orphaned instance: Machine, Provider, ProviderID.
 	Reap Op = "reap"
 	// Forget removes the record of a machine that is gone: Machine.
 	Forget Op = "forget"
@@ -128,7 +128,7 @@ func (a Action) Key() string {
 	return "machine/" + a.Machine
 }
 
-// retryKey is the same for actions that wait for each other's back-off.
+// retryKey is the same for actions that share a back-off.
 func (a Action) retryKey() string {
 	key := a.Key() + "/" + string(a.Op) + "/" + state.PhaseName(a.Phase.GetTo())
 	if a.Attempt != 0 {
@@ -158,7 +158,7 @@ func (a Action) String() string {
 	case Release, Undo, Examine, Survey, Autoscale, Expire:
 		return strings.TrimSpace(fmt.Sprintf("%s %s %s", a.Op, a.Pool, strings.Join(a.Machines, " ")))
 	case Steer:
-		return fmt.Sprintf("steer %s: %s", a.Pool, steered(a.Steer))
+		return fmt.Sprintf("steer %s: %s", a.Pool, describeSteering(a.Steer))
 	case BeginTurn:
 		return fmt.Sprintf("begin turn of %s: %s", a.Machine, a.Reason)
 	case Reboot:
@@ -171,8 +171,7 @@ func (a Action) String() string {
 	return string(a.Op) + " " + a.Machine
 }
 
-// steered says what a command asks of a rollout.
-func steered(s *raftlogv1.SteerRollout) string {
+func describeSteering(s *raftlogv1.SteerRollout) string {
 	switch {
 	case s.GetDone():
 		return fmt.Sprintf("generation %d is proven", s.GetGeneration())

@@ -17,7 +17,7 @@ import (
 const (
 	// demandTimeout bounds the request to a demand URL.
 	demandTimeout = 10 * time.Second
-	// demandTries is on how many machines a demand command is tried.
+	// demandTries is the maximum number of machines on which a demand command is tried.
 	demandTries = 3
 )
 

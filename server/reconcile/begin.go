@@ -29,13 +29,13 @@ func (c caller) begin(ctx context.Context, a Action) result {
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
 	pool := s.Pool(m.GetSpec().GetPool())
-	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || called(m) {
+	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || hasContacted(m) {
 		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
 	}
 	c.Hook("begin.before")
 	offer, err := c.market.offer(ctx, p, s.Provider(a.Provider), wishOf(s, pool, m))
 	if err == nil {
-		offer, err = reachable(ctx, p, m, offer)
+		offer, err = inDiskZone(ctx, p, m, offer)
 	}
 	var choice *provisionrv1.Choice
 	if err == nil {
@@ -100,7 +100,7 @@ func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err er
 	return result{err: err}
 }
 
-// delayed is the event of a launch that has to wait.
+// delayed returns the event for a launch that has to wait.
 func (c caller) delayed(m *provisionrv1.Machine, err error) *provisionrv1.Event {
 	return &provisionrv1.Event{
 		Reason: "LaunchDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: m.GetMetadata().GetName(),

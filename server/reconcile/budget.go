@@ -162,11 +162,11 @@ func (b *budget) queueIfLost(p *planner, m *provisionrv1.Machine) {
 	confirmedDown := listing.Known && !p.recall(id).DownSince.IsZero() && !listing.running(id) && listing.Started.After(status.GetSince().AsTime())
 	switch {
 	case !silentFor(b.safety.silentAfter):
-	case p.rebooting(m) && !deadBefore(m, seen):
+	case p.rebooting(m) && !silentBeforeReboot(m, seen):
 	case confirmedDown:
-		b.lost = append(b.lost, candidate{m, "the agent is silent and the provider says that it does not run", seen.SilentSince})
+		b.lost = append(b.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
 	case !seen.Unsure && p.passed(status.GetDeadline()) && silentFor(hardSilence*b.safety.silentAfter):
-		if why := p.spared(b, m); why != "" {
+		if why := p.outageHold(b, m); why != "" {
 			p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, why)
 			return
 		}

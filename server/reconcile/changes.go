@@ -87,7 +87,7 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 
 // allUpToDate reports whether every member of the pool is up to date and none has a turn.
 func (b *budget) allUpToDate(p *planner) bool {
-	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s change.Slot) bool { return !s.Right || s.Turn != nil })
+	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s change.Slot) bool { return !s.UpToDate || s.Turn != nil })
 }
 
 func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
@@ -112,10 +112,10 @@ func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 		return out
 	}
 	settled := p.settled(m)
-	out.Heedless = p.hasTurns && !status.GetAgent().GetTakesTurns()
+	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
 	out.Wanted, out.Proven, out.ProvenAt = state.Wanted(b.pool, m), status.GetProvenGeneration(), status.GetProvenAt().AsTime()
 	if !p.hasTurns {
-		out.Proven = out.Wanted // nobody writes it down
+		out.Proven = out.Wanted // This feature level does not record proven generations.
 	}
 	out.Reported, out.Turn = status.GetAgent().GetReported().AsTime(), status.GetTurn()
 	if w, ok := p.works[id]; ok && w.Settles {
@@ -124,14 +124,14 @@ func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 	}
 	out.Away = status.GetReboot() != nil
 	// An agent that predates turns may interrupt its service whenever it converges.
-	out.Ready = phase == ready && (settled || p.hasTurns && !out.Heedless)
+	out.Ready = phase == ready && (settled || p.hasTurns && !out.IgnoresTurns)
 	out.Served = out.Served || phase == ready
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
 	if !p.busy[id] && (out.Ready || phase == degraded) {
 		out.Want = b.want(p, s)
 	}
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
-	out.Right = phase == ready && settled && !p.busy[id] && !p.behind(b, m) && out.Want.Kind == change.Nothing && status.GetReboot() == nil
+	out.UpToDate = phase == ready && settled && !p.busy[id] && !p.behind(b, m) && out.Want.Kind == change.Nothing && status.GetReboot() == nil
 	switch {
 	case phase == degraded || phase == unreachable:
 		out.Failing, out.Since, out.Silent = cmp.Or(status.GetReason(), state.PhaseName(phase)), status.GetSince().AsTime(), phase == unreachable
@@ -145,7 +145,7 @@ func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 	if s.outdated != "" && b.failures[try{index, out.Wanted}] == 0 {
 		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
 		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
-	} else if !out.Right {
+	} else if !out.UpToDate {
 		out.Behind = p.recall(id).BehindSince
 	}
 	return out
@@ -166,7 +166,7 @@ func (b *budget) want(p *planner, s *slot) change.Want {
 		return change.Want{Kind: change.Replace, Reason: why}
 	}
 	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
-		return change.Want{Kind: change.InPlace, Reason: first(waits)}
+		return change.Want{Kind: change.InPlace, Reason: firstOf(waits)}
 	}
 	if why := b.mustReboot(p, m); why != "" {
 		return change.Want{Kind: change.Reboot, Reason: why}
@@ -186,8 +186,8 @@ func wantOf(w state.Work, m *provisionrv1.Machine) change.Want {
 	return change.Want{Kind: change.InPlace, Reason: reason}
 }
 
-// first names the first of several things.
-func first(all []string) string {
+// firstOf returns the first item, and notes whether there are more.
+func firstOf(all []string) string {
 	if len(all) == 1 {
 		return all[0]
 	}

@@ -12,11 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// A disk that is kept belongs to its slot, and one machine has it at a time. So the next machine of a slot is launched when the
-// one before is gone, and no heir is prepared beside it.
-
-// alone says that a pool's next machine needs what the holder of its slot has: the disks that are kept, or a reserved address.
-func alone(pool *provisionrv1.Pool, holder *provisionrv1.Machine) bool {
+// holdsExclusives reports whether a replacement needs the holder's kept disks or reserved address. Only one machine can have those, so the slot gets
+// no heir: its next machine is launched once the holder is gone.
+func holdsExclusives(pool *provisionrv1.Pool, holder *provisionrv1.Machine) bool {
 	if address := state.PublicAddress(pool.GetSpec().GetPlacement(), holder.GetSpec().GetIndex()); address != "" &&
 		address == state.PublicAddress(holder.GetSpec().GetPlacement(), holder.GetSpec().GetIndex()) {
 		return true
@@ -24,8 +22,8 @@ func alone(pool *provisionrv1.Pool, holder *provisionrv1.Machine) bool {
 	return len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0 && len(state.KeptDisks(holder.GetSpec().GetHardware())) > 0
 }
 
-// diskless says why a machine cannot have the slot's disks yet.
-func (p *planner) diskless(m *provisionrv1.Machine) string {
+// diskObstacle returns why a machine cannot have the slot's disks yet, or "".
+func (p *planner) diskObstacle(m *provisionrv1.Machine) string {
 	if len(state.KeptDisks(m.GetSpec().GetHardware())) == 0 {
 		return ""
 	}
@@ -39,8 +37,8 @@ func (p *planner) diskless(m *provisionrv1.Machine) string {
 	return ""
 }
 
-// stay has a pending machine say why it is not launched.
-func (p *planner) stay(m *provisionrv1.Machine, why string) {
+// showWaiting shows in a pending machine's status why it is not launched.
+func (p *planner) showWaiting(m *provisionrv1.Machine, why string) {
 	if m.GetStatus().GetPhase() == pending && m.GetStatus().GetReason() != state.Waiting+why {
 		p.move(m, pending, state.Waiting+why, time.Time{})
 	}
@@ -49,12 +47,12 @@ func (p *planner) stay(m *provisionrv1.Machine, why string) {
 // showObstacle shows in a pending machine's status why an action that its launch depends on fails.
 func (p *planner) showObstacle(m *provisionrv1.Machine, what string, a Action) {
 	if why := p.Blocked[a.Key()]; why != "" {
-		p.stay(m, what+": "+why)
+		p.showWaiting(m, what+": "+why)
 	}
 }
 
-// reachable narrows an offer to the zone of the machine's kept disks.
-func reachable(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, offer *provisionrv1.Offer) (*provisionrv1.Offer, error) {
+// inDiskZone narrows an offer to the zone of the machine's kept disks.
+func inDiskZone(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, offer *provisionrv1.Offer) (*provisionrv1.Offer, error) {
 	kept := state.KeptDisks(m.GetSpec().GetHardware())
 	if len(kept) == 0 {
 		return offer, nil

@@ -33,13 +33,13 @@ func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) t
 			continue
 		}
 		if a.Op == Say {
-			if at, ok := t.said[key]; ok && now.Before(at.Add(repeatSaying)) {
+			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
 				continue
 			}
-			if len(t.said) >= maxSaid {
-				clear(t.said)
+			if len(t.recorded) >= maxSuppressed {
+				clear(t.recorded)
 			}
-			t.said[key] = now
+			t.recorded[key] = now
 		}
 		bound, pausedUntil := t.boundOf(a)
 		if pausedUntil.After(now) {

@@ -13,10 +13,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxExamined bounds the machines that are asked at a time.
+// maxExamined limits how many machines are queried concurrently.
 const maxExamined = 64
 
-// examine asks each machine of a pool that serves the checks that it is held to. One that does not answer holds none.
+// examine runs a pool's checks on its ready machines. A machine that does not answer fails them all.
 func (c caller) examine(ctx context.Context, a Action) result {
 	if c.Agents == nil {
 		return result{err: errs.New(errs.Unsupported, "cannot ask the checks of pool %s: this server cannot ask agents", a.Pool)}
@@ -40,17 +40,17 @@ func (c caller) examine(ctx context.Context, a Action) result {
 			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(ctx, change.Patience(answer.Asked))
 			defer cancel()
-			said, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
+			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
 				Checks: answer.Asked, Last: pool.GetSpec().GetRollout().GetLast(),
 			}}})
 			if err != nil {
 				c.Logger.Debug("a machine does not answer its pool's checks", "machine", id, "error", err)
 				return
 			}
-			answer.Said = said.GetExamination()
+			answer.Result = reply.GetExamination()
 			mu.Lock()
 			defer mu.Unlock()
-			health.Last[id] = answer.Said.GetLast()
+			health.Last[id] = answer.Result.GetLast()
 		})
 	}
 	all.Wait()
@@ -62,7 +62,7 @@ func (c caller) examine(ctx context.Context, a Action) result {
 	return result{health: health}
 }
 
-// undo gives a pool the specification that was true on all machines last, and its present size.
+// undo reverts a pool to its last proven spec, as [state.Reverted] defines.
 func (c caller) undo(ctx context.Context, a Action) error {
 	s := c.Store.Read()
 	pool, proven := s.Pool(a.Pool), s.LastProven(a.Pool, a.Generation)

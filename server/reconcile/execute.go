@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Bounds of single calls.
+// Limits of a single call.
 const (
 	proposeTimeout   = 15 * time.Second
 	terminateTimeout = 2 * time.Minute
@@ -117,7 +117,7 @@ func (c caller) command(a Action) (*raftlogv1.Command, error) {
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
 }
 
-// propose commits a command under an id of its own.
+// propose commits a command with a new request id.
 func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
@@ -163,7 +163,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	if err != nil {
 		return c.launchFailed(ctx, m, err)
 	}
-	set := setPhase(m, booting, "the provider has it", deadline.AsTime())
+	set := setPhase(m, booting, "the instance was created", deadline.AsTime())
 	if c.capabilities.Adopted {
 		set.Reason, set.Deadline = state.Waiting+"provisionr machine adopt "+m.GetSpec().GetSlot(), nil
 	}
@@ -191,7 +191,7 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 	r := result{err: err, event: c.delayed(m, err)}
 	switch provider.KindOf(err) {
 	case provider.Invalid:
-		set := setPhase(m, failed, "the provider refuses it: "+err.Error(), time.Time{})
+		set := setPhase(m, failed, "the provider rejected the launch: "+err.Error(), time.Time{})
 		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
 		// The cached offer may name something that no longer exists, such as a deleted group.
 		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
@@ -231,7 +231,7 @@ func (c caller) terminate(ctx context.Context, a Action) error {
 		return err
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	if a.Op == Terminate && m.GetStatus().GetPhase() != terminating || a.Op == Reap && explained(m) {
+	if a.Op == Terminate && m.GetStatus().GetPhase() != terminating || a.Op == Reap && liveRecord(m) {
 		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
 	}
 	c.Hook(string(a.Op) + ".before")
@@ -243,7 +243,7 @@ func (c caller) terminate(ctx context.Context, a Action) error {
 	if err == nil && a.Op == Reap {
 		return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
 			Event: &provisionrv1.Event{Reason: "OrphanReaped", Machine: a.Machine, Warning: true,
-				Message: "terminated at provider " + a.Provider + " a machine that no record explained"},
+				Message: "terminated at provider " + a.Provider + " an instance that had no machine record"},
 		}}})
 	}
 	return err
@@ -269,7 +269,7 @@ func (c caller) prune(ctx context.Context, a Action) error {
 	}
 	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
 		Event: &provisionrv1.Event{Reason: "DuplicatePruned", Machine: a.Machine, Pool: m.GetSpec().GetPool(), Slot: m.GetSpec().GetSlot(), Warning: true,
-			Message: "the provider had made the machine more than once: only " + a.ProviderID + " is left"},
+			Message: "the provider created duplicate instances: only " + a.ProviderID + " is left"},
 	}}})
 }
 

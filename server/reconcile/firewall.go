@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// FirewallOf compiles what a provider is to let through to the machines of a pool in a network, which may not be applied yet:
-// never more than their own firewall lets in. Equal states give equal results.
+// FirewallOf compiles a pool's firewall group, which never allows more than the machines' own firewall. The network need not be applied
+// yet. The result is deterministic.
 func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network) provider.Firewall {
 	out := provider.Firewall{
 		ClusterID: s.Cluster().GetId(), ClusterName: s.Cluster().GetName(), Pool: pool.GetMetadata().GetName(), Network: network,
@@ -22,7 +22,7 @@ func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv
 	}
 	f, own, err := reach.Of(s, pool, network)
 	if err != nil {
-		return out // Admission has checked it: what cannot be read allows nothing.
+		return out // Admission rejects invalid rules. Fail closed anyway.
 	}
 	rules, kept := f.Cloud(own, reach.World(s, pool, network))
 	out.Kept = kept
@@ -34,7 +34,7 @@ func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv
 	return out
 }
 
-// firewallHash identifies a compiled firewall of one pool: another pool of the same name has another.
+// firewallHash identifies a compiled firewall. It includes the uid to distinguish a recreated pool.
 func firewallHash(uid string, f provider.Firewall) string {
 	h := sha256.New()
 	fmt.Fprintf(h, "%s\n%s\n%s\n%d\n", uid, f.Pool, f.Network.GetMetadata().GetName(), f.Network.GetMetadata().GetGeneration())

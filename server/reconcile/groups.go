@@ -12,18 +12,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Times of firewall groups.
 const (
-	// firewallDrift is how long a group that was made right is trusted to be so still.
+	// firewallDrift is the interval at which groups are checked for drift.
 	firewallDrift = 10 * time.Minute
-	// firewallRest gathers changes of a group whose pool is as it was, as those of other pools' machines.
+	// firewallRest batches the changes of a group that other pools' machines cause.
 	firewallRest = 2 * time.Second
 	// groupsInterval is the time between lists of groups, groupsRetry after one that failed.
 	groupsInterval = 5 * time.Minute
 	groupsRetry    = 30 * time.Second
 )
 
-// EnsuredFirewall is a pool's group as this leader has made it.
+// EnsuredFirewall records a firewall group that this leader has set up.
 type EnsuredFirewall struct {
 	// Hash of the compiled firewall, and the pool that it was compiled from.
 	Hash       string
@@ -34,15 +33,14 @@ type EnsuredFirewall struct {
 
 // Groups is one list of a provider's firewall groups.
 type Groups struct {
-	// Known says that the list is complete.
+	// Known is set if the list is complete.
 	Known   bool
 	Started time.Time
 	// Pools that have a group.
 	Pools []string
 }
 
-// planFirewalls has the group of every pool made as its firewall says, where the provider has groups, and those of pools that
-// are no more deleted.
+// planFirewalls plans to create or update each pool's firewall group, and to delete unused groups.
 func (p *planner) planFirewalls() {
 	for pool := range p.Snapshot.Pools() {
 		name, providerName := pool.GetMetadata().GetName(), state.ProviderName(pool)
@@ -68,16 +66,15 @@ func (p *planner) planFirewalls() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
 		for _, pool := range p.Groups[name].Pools {
-			if p.Groups[name].Known && p.groupless(name, pool) {
+			if p.Groups[name].Known && p.groupUnused(name, pool) {
 				p.add(Action{Op: DeleteFirewall, Pool: pool, Provider: name})
 			}
 		}
 	}
 }
 
-// groupless says that nothing can need the group of a pool at a provider: the pool is no more, or elsewhere, and so are its
-// machines, for as long as one may still appear.
-func (p *planner) groupless(providerName, name string) bool {
+// groupUnused reports whether a pool's group can be deleted: the pool has left the provider, and none of its machines can still appear there.
+func (p *planner) groupUnused(providerName, name string) bool {
 	listing := p.Listings[providerName]
 	if !listing.Known || ownsGroup(p.Snapshot, providerName, name) {
 		return false
@@ -93,7 +90,7 @@ func (p *planner) groupless(providerName, name string) bool {
 	return true
 }
 
-// ownsGroup says that the pool exists and has its machines from the provider.
+// ownsGroup reports whether the pool exists and uses the provider.
 func ownsGroup(s *state.Snapshot, providerName, name string) bool {
 	pool := s.Pool(name)
 	return pool != nil && state.ProviderName(pool) == providerName
@@ -105,7 +102,7 @@ type grouped struct {
 	groups   Groups
 }
 
-// listGroups lists a provider's firewall groups until ctx ends: at first at once, then at each interval and when kicked.
+// listGroups lists a provider's firewall groups immediately, then at each interval and on request, until ctx ends.
 func (t *term) listGroups(ctx context.Context, name string, kick <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -145,8 +142,8 @@ func (t *term) groupsOnce(ctx context.Context, name string) ([]string, error) {
 	return groups.Firewalls(ctx)
 }
 
-// takeGroups makes a list of groups the newest of its provider.
-func (t *term) takeGroups(g *grouped, err error) {
+// recordGroups stores a provider's latest list of groups.
+func (t *term) recordGroups(g *grouped, err error) {
 	a := t.accounts[g.provider]
 	if a == nil {
 		return
@@ -171,7 +168,7 @@ func (c caller) groupsOf(ctx context.Context, a Action) (provider.FirewallGroups
 	return groups, nil
 }
 
-// ensureFirewall makes a pool's group right. Its machines wait for that, so a person hears of it where it cannot be.
+// ensureFirewall creates or updates a pool's group. A failure blocks launches, so it is recorded as an event.
 func (c caller) ensureFirewall(ctx context.Context, a Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
@@ -194,7 +191,7 @@ func (c caller) ensureFirewall(ctx context.Context, a Action) result {
 	return result{err: err}
 }
 
-// deleteFirewall deletes a group, unless its pool exists again by now.
+// deleteFirewall deletes a group, unless its pool has been recreated.
 func (c caller) deleteFirewall(ctx context.Context, a Action) error {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()

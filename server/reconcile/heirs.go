@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Times of heirs.
 const (
 	// noticeAhead is how long before its announced end a machine gets an heir.
 	noticeAhead = 10 * time.Minute
@@ -24,12 +23,12 @@ var nameProofs = []string{"dns.forward", "dns.reverse"}
 type slot struct {
 	// holder has the slot's name and heir will take it over. Either may be nil.
 	holder, heir *provisionrv1.Machine
-	// former says that another machine of the slot is gone or on its way out; leaving counts those that still exist.
+	// former is set if an earlier machine of the slot is gone or being removed. leaving counts those that still exist.
 	former  bool
 	leaving int
 	// noticed and outdated are the reasons why the holder needs an heir.
 	noticed, outdated string
-	// prepared says that the heir has nothing left to prove but the name.
+	// prepared is set if the heir has nothing left to prove but the name.
 	prepared bool
 }
 
@@ -44,7 +43,7 @@ func (s *slot) living() bool {
 
 // checkNeedsHeir sets s.noticed and s.outdated if the slot's holder needs an heir.
 func (p *planner) checkNeedsHeir(b *budget, s *slot) {
-	if s.holder == nil || alone(b.pool, s.holder) {
+	if s.holder == nil || holdsExclusives(b.pool, s.holder) {
 		return
 	}
 	if notice := s.holder.GetStatus().GetNotice(); notice != nil && b.safety.repair {
@@ -110,7 +109,7 @@ func (p *planner) planHeir(b *budget, s *slot) {
 		switch {
 		case seen.Connected:
 			p.move(m, converging, "the agent is back", p.now.Add(b.safety.convergeDeadline))
-		case known && p.due(seen.SilentSince.Add(b.safety.silentAfter)) && p.spared(b, m) == "":
+		case known && p.due(seen.SilentSince.Add(b.safety.silentAfter)) && p.outageHold(b, m) == "":
 			p.move(m, terminating, "the agent of this replacement is silent", time.Time{})
 		}
 	case failed:

@@ -8,12 +8,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// duplicated says that a machine has an instance that lives, and others.
+// duplicated reports whether a machine has several instances, at least one of them live.
 func (p *planner) duplicated(m *provisionrv1.Machine) bool {
 	return len(p.Listings[m.GetSpec().GetProvider()].Duplicates[m.GetMetadata().GetName()]) > 0
 }
 
-// prune plans that one living instance of a machine is left: the recorded one, else the one with the lowest id.
+// prune plans to delete all but one live instance of a machine. It keeps the recorded one, or else the one with the lowest id.
 func (p *planner) prune(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	listing := p.Listings[m.GetSpec().GetProvider()]
@@ -27,7 +27,7 @@ func (p *planner) prune(m *provisionrv1.Machine) {
 	p.add(Action{Op: Prune, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: keep})
 }
 
-// identify has recorded which instance a machine is where the one that was recorded is not the one that is left of several.
+// identify plans to update a machine's record if pruning left a different instance than the recorded one.
 func (p *planner) identify(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	listing := p.Listings[m.GetSpec().GetProvider()]
@@ -46,19 +46,19 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	p.add(Action{Op: Identify, Machine: id, ProviderID: instance.ProviderID, Phase: set})
 }
 
-// refused says that the provider has made nothing for the machine's present launch attempt, and that nothing shows that it has
-// all the same: its answer may have been about a repetition of a call that acted.
+// refused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not
+// proof: it may answer the retry of a call that succeeded.
 func (p *planner) refused(m *provisionrv1.Machine) bool {
 	attempt := p.recall(m.GetMetadata().GetName()).Refused
-	return attempt != 0 && attempt == m.GetStatus().GetAttempt() && !called(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
+	return attempt != 0 && attempt == m.GetStatus().GetAttempt() && !hasContacted(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
 }
 
-// called says that a machine has called a server in its present launch attempt.
-func called(m *provisionrv1.Machine) bool {
+// hasContacted reports whether a machine has contacted a server during its current launch attempt.
+func hasContacted(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetBootStage() != "" || m.GetStatus().GetKeyFingerprint() != ""
 }
 
-// address6 is the IPv6 address of an instance beside an IPv4 one.
+// address6 returns an instance's additional IPv6 address, or "".
 func address6(i provider.Instance) string {
 	if !i.Address6.IsValid() {
 		return ""

@@ -98,7 +98,7 @@ func (p *planner) diedDraining(b *budget, m *provisionrv1.Machine) bool {
 	if !p.recall(id).DownSince.IsZero() && !listing.running(id) {
 		return true
 	}
-	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*b.safety.silentAfter)) && p.spared(b, m) == ""
+	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*b.safety.silentAfter)) && p.outageHold(b, m) == ""
 }
 
 // survey runs the jobs commands on a pool's machines and commits the states that changed.

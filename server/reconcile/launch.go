@@ -21,7 +21,7 @@ type Tokens interface {
 	BeaconToken(machineID string, attempt uint32) (string, error)
 }
 
-// launchRequest is the complete request for the machine's next attempt: all that a provider needs but secrets.
+// launchRequest builds the request for the machine's next attempt. It contains everything except secrets.
 func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv1.Seed, choice *provisionrv1.Choice) (*provisionrv1.LaunchRequest, error) {
 	spec := m.GetSpec()
 	request := &provisionrv1.LaunchRequest{
@@ -33,7 +33,7 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 		KeptDisks: state.KeptDisks(spec.GetHardware()), PublicAddress: state.PublicAddress(spec.GetPlacement(), spec.GetIndex()),
 	}
 	if request.Placement != nil {
-		request.Placement.PublicAddresses = nil // the others' are not its affair
+		request.Placement.PublicAddresses = nil // The request needs only this machine's address.
 	}
 	request.Labels = labelsOf(s, spec.GetProvider(), m.GetMetadata())
 	network := s.Network(spec.GetNetwork()).GetSpec()
@@ -57,7 +57,7 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 	return request, nil
 }
 
-// labelsOf is what all that is made for an object of the state carries at a provider: the provider's tags, and the object's own labels.
+// labelsOf returns the labels for an object's cloud resources: the provider's tags, overridden by the object's labels.
 func labelsOf(s *state.Snapshot, providerName string, of *provisionrv1.Metadata) map[string]string {
 	labels := maps.Clone(s.Provider(providerName).GetSpec().GetTags())
 	if labels == nil {
@@ -69,7 +69,7 @@ func labelsOf(s *state.Snapshot, providerName string, of *provisionrv1.Metadata)
 
 func clone[T proto.Message](m T) T { return proto.CloneOf(m) }
 
-// userData renders what the committed request says; any member renders the same bytes.
+// userData renders the user-data of a committed request. Every member renders the same bytes.
 func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]byte, error) {
 	join, err := tokens.MachineToken(request.GetMachineId(), request.GetAttempt())
 	if err != nil {
@@ -84,7 +84,7 @@ func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]
 		return nil, provider.Errorf(provider.Invalid, "cannot launch %s: %w", request.GetMachineId(), err)
 	}
 	if limit > 0 && len(data) > limit {
-		return nil, provider.Errorf(provider.Invalid, "cannot launch %s: its user-data has %d bytes, the provider takes %d",
+		return nil, provider.Errorf(provider.Invalid, "cannot launch %s: its user-data has %d bytes, but the provider's limit is %d",
 			request.GetMachineId(), len(data), limit)
 	}
 	return data, nil

@@ -21,7 +21,7 @@ const (
 	// maxDrain caps how long a machine keeps running for clients that have cached its address. Normally it waits one DNS TTL.
 	maxDrain   = time.Minute
 	defaultTTL = 30
-	// defaultLeaveWithin bounds the command that runs before a machine goes.
+	// defaultLeaveWithin is the default of rollout.leaveWithin.
 	defaultLeaveWithin = 5 * time.Minute
 	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
 	maxLeaveOutput = 255

@@ -29,14 +29,14 @@ type Store interface {
 	Watch(tables ...state.Table) <-chan struct{}
 }
 
-// Providers finds the provider of a name, wherever it runs.
+// Providers looks up a provider by name, on whichever member it runs.
 type Providers interface {
 	Provider(name string) (provider.Provider, error)
 }
 
 // Sessions reports which agents are connected to any member. Its methods do not block.
 type Sessions interface {
-	// Connected returns the machines with a session; complete is false where some member could not be asked lately.
+	// Connected returns the machines with a session. complete is false if a member has not answered recently.
 	Connected() (machines map[string]bool, complete bool)
 	// Changed is closed at the next change.
 	Changed() <-chan struct{}
@@ -69,13 +69,13 @@ type Config struct {
 
 	// ListInterval is the time between lists of a provider while nothing changes. Default: 10s.
 	ListInterval time.Duration
-	// ChangingInterval is the same while machines come or go. Default: 2s.
+	// ChangingInterval replaces ListInterval while machines start or stop. Default: 2s.
 	ChangingInterval time.Duration
 	// ListTimeout bounds one list. Default: 30s.
 	ListTimeout time.Duration
 	// Concurrency bounds the launches, and the other changing calls, in flight at one provider. Default: 16.
 	Concurrency int
-	// OrphanGrace is how long an instance that no record explains lives. Default: DefaultOrphanGrace.
+	// OrphanGrace is how long an instance without a machine record is left running. Default: DefaultOrphanGrace.
 	OrphanGrace time.Duration
 	// TraceLaunch is called before a provider launches a machine, and its result afterwards. Default: nothing is traced.
 	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)

@@ -12,12 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// planMachine plans the next step of one machine. The budget is nil where its pool does not exist any more.
+// planMachine plans the next step of one machine. b is nil if its pool no longer exists.
 func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	switch status.GetPhase() {
 	case gone:
-		if p.due(status.GetSince().AsTime().Add(ForgetAfter)) && !p.returning(m) {
+		if p.due(status.GetSince().AsTime().Add(ForgetAfter)) && !p.mayStillExist(m) {
 			p.add(Action{Op: Forget, Machine: m.GetMetadata().GetName()})
 		}
 		return
@@ -36,7 +36,7 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 		return
 	case !state.IsMember(b.pool, m.GetSpec().GetIndex()):
 		if status.GetPhase() != ready && b.needsReconfiguration(m) && !b.allUpToDate(p) {
-			return // The others go on without it first.
+			return // The remaining members are reconfigured first.
 		}
 		p.removeMachine(b, m, fmt.Sprintf("the pool was scaled to %d", b.pool.GetSpec().GetSize()), false)
 		return
@@ -94,7 +94,7 @@ func (p *planner) beginLaunch(b *budget, m *provisionrv1.Machine) {
 	name := m.GetSpec().GetProvider()
 	listing := p.Listings[name]
 	if !listing.Known {
-		p.postponed(m)
+		p.showLaunchOutage(m)
 		return
 	}
 	network := p.Snapshot.Network(m.GetSpec().GetNetwork())
@@ -104,14 +104,14 @@ func (p *planner) beginLaunch(b *budget, m *provisionrv1.Machine) {
 	}
 	if done, ok := p.Firewalls[m.GetSpec().GetPool()]; listing.Grouped &&
 		(!ok || done.UID != b.pool.GetMetadata().GetUid() || done.Generation != b.pool.GetMetadata().GetGeneration()) {
-		p.showObstacle(m, "the pool's firewall group cannot be made", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
+		p.showObstacle(m, "the pool's firewall group cannot be created", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
 		return
 	}
 	if p.ahead[name] >= cmp.Or(p.LaunchAhead, DefaultLaunchAhead) {
 		return
 	}
-	if why := p.diskless(m); why != "" {
-		p.stay(m, why)
+	if why := p.diskObstacle(m); why != "" {
+		p.showWaiting(m, why)
 		return
 	}
 	p.ahead[name]++
@@ -176,10 +176,10 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	switch {
 	case status.GetPhase() != converging && status.GetSessionSeen():
-		p.move(m, converging, "the agent is at work", p.now.Add(b.safety.convergeDeadline))
+		p.move(m, converging, "the agent is applying the configuration", p.now.Add(b.safety.convergeDeadline))
 		return
-	case status.GetPhase() == booting && called(m):
-		p.move(m, joining, "cloud-init has called", p.now.Add(b.safety.convergeDeadline))
+	case status.GetPhase() == booting && hasContacted(m):
+		p.move(m, joining, "cloud-init has contacted a server", p.now.Add(b.safety.convergeDeadline))
 		return
 	}
 	// A machine that was ready before may still be serving, so it waits for its turn to be replaced.
@@ -374,7 +374,7 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 			return
 		}
 	}
-	set := setPhase(m, gone, cause(m), time.Time{})
+	set := setPhase(m, gone, baseReason(m), time.Time{})
 	set.AbsentSince = timestamppb.New(listing.Started)
 	p.add(Action{Op: Move, Machine: id, Phase: set})
 }

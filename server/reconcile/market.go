@@ -14,17 +14,16 @@ import (
 )
 
 const (
-	// coolDown is how long a choice that was out of capacity is not taken again, unless there is reason to ask again: see
-	// term.reconsider.
+	// coolDown is how long a choice is skipped after it ran out of capacity. term.retryRefusals can end that early.
 	coolDown = 5 * time.Minute
-	// offerAge is how old an offer may be that a launch is decided by, refusalAge the same for there being none.
+	// offerAge and refusalAge are how long an offer and a failure to get one are cached.
 	offerAge   = time.Minute
 	refusalAge = 5 * time.Second
-	// maxCooling bounds the choices that cool down; above it all are tried again.
+	// maxCooling limits the skipped choices. At the limit they are all tried again.
 	maxCooling = 4096
 )
 
-// market holds the providers' offers for one leader term. Its methods are for workers: they may be called concurrently.
+// market caches the providers' offers for one leader term. It is safe for concurrent use.
 type market struct {
 	mu sync.Mutex
 	// offers by pool; cooling by coolKey.
@@ -32,15 +31,15 @@ type market struct {
 	cooling map[string]refusal
 }
 
-// refusal is why a choice cannot be had, and until when that is believed.
+// refusal records why a choice is unavailable, and until when it is skipped.
 type refusal struct {
 	until time.Time
 	err   error
 }
 
-// quote is one answer of a provider, or the wait for it.
+// quote is a pending or completed Resolve call.
 type quote struct {
-	// from is the account that was asked, as it was then.
+	// from identifies the provider object and its generation.
 	from  string
 	wish  *provisionrv1.Wish
 	done  chan struct{}
@@ -53,7 +52,7 @@ func newMarket() *market {
 	return &market{offers: map[string]*quote{}, cooling: map[string]refusal{}}
 }
 
-// offer returns what a provider has for a wish. Who asks the same of the same account for the same pool shares one call.
+// offer returns a provider's offer. Equal requests for the same pool and provider share one call.
 func (k *market) offer(ctx context.Context, p provider.Provider, from *provisionrv1.Provider, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	meta := from.GetMetadata()
 	account := fmt.Sprintf("%s/%s/%d", meta.GetName(), meta.GetUid(), meta.GetGeneration())
@@ -80,7 +79,7 @@ func (k *market) offer(ctx context.Context, p provider.Provider, from *provision
 	}
 }
 
-// answers says whether the quote is one for the wish, however many machines that counts, and still holds.
+// answers reports whether the quote is still valid for the wish, ignoring the number of machines.
 func (q *quote) answers(wish *provisionrv1.Wish) bool {
 	asked := clone(wish)
 	asked.Count = q.wish.GetCount()
@@ -122,8 +121,8 @@ func (k *market) prune(deleted func(pool string) bool) {
 	deleteIf(k.cooling, func(key string) bool { return !k.cooling[key].until.After(now) })
 }
 
-// choose returns the first choice that does not cool down. The error is the first choice's refusal with the names
-// of all, and the wait until one may be taken again.
+// choose returns the first choice that is not cooling down. Otherwise the error names all choices, wraps the first refusal, and carries the
+// time until the next retry.
 func (k *market) choose(providerName string, choices []*provisionrv1.Choice) (*provisionrv1.Choice, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -144,12 +143,12 @@ func (k *market) choose(providerName string, choices []*provisionrv1.Choice) (*p
 		}
 		names = append(names, choiceName(c))
 	}
-	err := provider.Errorf(provider.KindOf(first.err), "none of %s can be had: %w", strings.Join(names, ", "), first.err)
+	err := provider.Errorf(provider.KindOf(first.err), "none of %s is available: %w", strings.Join(names, ", "), first.err)
 	err.After = soonest.Sub(now)
 	return nil, err
 }
 
-// cool keeps a choice that was refused from being taken for a while.
+// cool skips a refused choice for the duration of coolDown.
 func (k *market) cool(providerName string, c *provisionrv1.Choice, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -159,12 +158,12 @@ func (k *market) cool(providerName string, c *provisionrv1.Choice, err error) {
 	k.cooling[coolKey(providerName, c)] = refusal{time.Now().Add(coolDown), err}
 }
 
-// coolKey is what capacity is had by: a type in a zone, on demand or not.
+// coolKey identifies a capacity pool: a type in a zone, spot or on demand.
 func coolKey(providerName string, c *provisionrv1.Choice) string {
 	return fmt.Sprintf("%s/%s/%s/%v", providerName, c.GetType(), c.GetZone(), c.GetSpot())
 }
 
-// choiceName names a choice for people.
+// choiceName describes a choice in messages.
 func choiceName(c *provisionrv1.Choice) string {
 	name := c.GetTypeName()
 	if name == "" {

@@ -76,7 +76,7 @@ func (m *Memory) recall(id string) MachineMemory {
 func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 	for pool := range s.Pools() {
 		for m := range s.MachinesOf(pool.GetMetadata().GetName()) {
-			if !explained(m) {
+			if !liveRecord(m) {
 				continue
 			}
 			status, known := m.GetStatus(), t.Machine(m.GetMetadata().GetName())
@@ -123,7 +123,7 @@ func (t *term) trackPresence(s *state.Snapshot, now time.Time) {
 
 // forgetDeleted drops what is remembered of machines, pools, networks and providers that no longer exist.
 func (t *term) forgetDeleted(s *state.Snapshot) {
-	noMachine := func(id string) bool { return !explained(s.Machine(id)) }
+	noMachine := func(id string) bool { return !liveRecord(s.Machine(id)) }
 	noPool := func(name string) bool { return s.Pool(name) == nil }
 	noNetwork := func(name string) bool { return s.Network(name) == nil }
 	deleteIf(t.Machines, noMachine)

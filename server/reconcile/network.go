@@ -26,7 +26,7 @@ func (c caller) ensure(ctx context.Context, a Action) result {
 		return result{err: errs.New(errs.Canceled, "the network has changed: %w", context.Canceled)}
 	}
 	c.Hook("ensure.before")
-	spec, err := p.EnsureNetwork(ctx, asking(network))
+	spec, err := p.EnsureNetwork(ctx, withUserValues(network))
 	c.Hook("ensure.called")
 	if err != nil {
 		return result{err: err, event: unusable(a, err)}
@@ -34,7 +34,7 @@ func (c caller) ensure(ctx context.Context, a Action) result {
 	if spec == nil {
 		return result{generation: a.Generation}
 	}
-	completed := answered(network, spec)
+	completed := withProviderSpec(network, spec)
 	if proto.Equal(completed.GetSpec(), network.GetSpec()) {
 		return result{generation: a.Generation}
 	}
@@ -48,9 +48,9 @@ func (c caller) ensure(ctx context.Context, a Action) result {
 	return result{generation: c.Store.Read().Network(a.Network).GetMetadata().GetGeneration()}
 }
 
-// asking returns a copy of a network for its provider to complete. NTP servers, DNS servers and proxy are reset to the user's values,
+// withUserValues returns a copy of a network for its provider to complete. NTP servers, DNS servers and proxy are reset to the user's values,
 // so that the provider supplies its own again.
-func asking(n *provisionrv1.Network) *provisionrv1.Network {
+func withUserValues(n *provisionrv1.Network) *provisionrv1.Network {
 	n = clone(n)
 	if wrote := n.GetWritten(); wrote != nil {
 		n.Spec.NtpServers, n.Spec.DnsServers = slices.Clone(wrote.GetNtpServers()), slices.Clone(wrote.GetDnsServers())
@@ -59,8 +59,8 @@ func asking(n *provisionrv1.Network) *provisionrv1.Network {
 	return n
 }
 
-// answered returns a network with its provider's specification. Of what machines are offered, what a user has written wins.
-func answered(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *provisionrv1.Network {
+// withProviderSpec returns the network with the spec that its provider completed. The user's NTP servers, DNS servers and proxy take precedence.
+func withProviderSpec(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *provisionrv1.Network {
 	n = clone(n)
 	n.Spec = clone(spec)
 	wrote := n.GetWritten()

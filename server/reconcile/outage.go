@@ -48,7 +48,7 @@ func countAgents(s *state.Snapshot, presence map[string]Presence) map[failureDom
 				all[around] = c
 			}
 			c.agents++
-			if missed(m, seen) {
+			if stillUnreachable(m, seen) {
 				c.silent++
 			}
 			c.returned = later(c.returned, seen.Returned)
@@ -57,8 +57,8 @@ func countAgents(s *state.Snapshot, presence map[string]Presence) map[failureDom
 	return all
 }
 
-// missed says whether a machine is unreachable still.
-func missed(m *provisionrv1.Machine, seen Presence) bool {
+// stillUnreachable reports whether a machine is unreachable and its agent has not reconnected.
+func stillUnreachable(m *provisionrv1.Machine, seen Presence) bool {
 	return m.GetStatus().GetPhase() == unreachable && !seen.Connected
 }
 
@@ -86,7 +86,7 @@ func trackOutages(s *state.Snapshot, presence map[string]Presence, last, now tim
 	for m := range s.Machines() {
 		id := m.GetMetadata().GetName()
 		seen, known := presence[id]
-		if !known || !missed(m, seen) {
+		if !known || !stillUnreachable(m, seen) {
 			continue
 		}
 		if all == nil {
@@ -100,14 +100,14 @@ func trackOutages(s *state.Snapshot, presence map[string]Presence, last, now tim
 	}
 }
 
-// spared returns why an overdue silent machine is not replaced yet, or "": an outage is in progress, or machines are returning from
+// outageHold returns why an overdue silent machine is not replaced yet, or "": an outage is in progress, or machines are returning from
 // one. Each return restarts the grace period of the others, up to ten periods in total.
-func (p *planner) spared(b *budget, m *provisionrv1.Machine) string {
+func (p *planner) outageHold(b *budget, m *provisionrv1.Machine) string {
 	if p.around == nil {
 		p.around = countAgents(p.Snapshot, p.Presence)
 	}
 	if cutOff(p.Snapshot, p.around, m) {
-		return "machines are silent but seem to run: none is replaced while so many are, as the fault is likely between them and the servers; " +
+		return "many machines are silent but seem to run: none is replaced, because a network outage is likely; " +
 			"`provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, b.safety.silentAfter)
@@ -123,6 +123,6 @@ func (p *planner) spared(b *budget, m *provisionrv1.Machine) string {
 	if last := seen.SilentSince.Add(seen.CutOff + hardSilence*grace); p.due(last) || p.due(returned.Add(grace)) {
 		return ""
 	}
-	return fmt.Sprintf("machines come back after an outage: those that stay silent are replaced once none has come back for %s, and after %s at the latest",
+	return fmt.Sprintf("machines are returning from an outage: those that stay silent are replaced once none has come back for %s, and after %s at the latest",
 		grace, hardSilence*grace)
 }

@@ -77,7 +77,7 @@ func TestEndOfOutage(t *testing.T) {
 		if now := ids(w, slots...); !maps.Equal(now, before) {
 			t.Fatalf("machines were replaced on their way back: %v, now %v", before, now)
 		}
-		if why := said(w, "RepairHeld"); !strings.Contains(why, "come back after an outage") {
+		if why := said(w, "RepairHeld"); !strings.Contains(why, "returning from an outage") {
 			t.Errorf("nothing tells that repair waits: %q", why)
 		}
 		took := w.Until("two-2, which stays away, is replaced", func(s *state.Snapshot) bool { return s.Slot("two-2").GetHolder() != before["two-2"] })
@@ -127,7 +127,7 @@ func TestDeadMachineToReboot(t *testing.T) {
 		asked time.Duration
 		want  []string
 	}{
-		"asked when it was dead": {-time.Minute, []string{"move m-web-1 to terminating: replaced: the agent is silent and the provider says that it does not run"}},
+		"asked when it was dead": {-time.Minute, []string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running"}},
 		"asked, then silent":     {-4 * time.Minute, nil},
 	} {
 		s := newRebootScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {

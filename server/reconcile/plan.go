@@ -89,7 +89,7 @@ func (p *planner) move(m *provisionrv1.Machine, to provisionrv1.Phase, reason st
 	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: setPhase(m, to, reason, deadline)})
 }
 
-// fail plans the end of a machine that did not come up; its console is kept.
+// fail plans to mark a machine as failed, keeping its console output.
 func (p *planner) fail(m *provisionrv1.Machine, reason string) {
 	p.add(Action{
 		Op: Fail, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), ProviderID: m.GetStatus().GetProviderId(),
@@ -196,9 +196,9 @@ func (p *planner) hasRoom(pool *provisionrv1.Pool) bool {
 // planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
 func (p *planner) planOrphans() {
 	grace := cmp.Or(p.OrphanGrace, DefaultOrphanGrace)
-	whose := "that no record explains"
+	whose := "that is not on record"
 	if p.Snapshot.Cluster().GetIncarnation() > 1 {
-		grace, whose = max(grace, RestoredGrace), "that no record explains, perhaps because it is newer than the snapshot that was restored"
+		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Listings)) {
 		listing := p.Listings[name]
@@ -207,7 +207,7 @@ func (p *planner) planOrphans() {
 		}
 		for _, id := range slices.Sorted(maps.Keys(listing.Instances)) {
 			since, unexplained := p.Unexplained[instanceKey(name, id)]
-			if !unexplained || explained(p.Snapshot.Machine(id)) {
+			if !unexplained || liveRecord(p.Snapshot.Machine(id)) {
 				continue
 			}
 			orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
@@ -221,5 +221,5 @@ func (p *planner) planOrphans() {
 	}
 }
 
-// explained says whether the record accounts for an instance.
-func explained(m *provisionrv1.Machine) bool { return m != nil && m.GetStatus().GetPhase() != gone }
+// liveRecord reports whether the record exists and is not gone, so that its instance is no orphan.
+func liveRecord(m *provisionrv1.Machine) bool { return m != nil && m.GetStatus().GetPhase() != gone }

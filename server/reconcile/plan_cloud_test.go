@@ -203,7 +203,7 @@ func TestPlanForClouds(t *testing.T) {
 		"heir of a terminating machine": {newScene(1, nil).machine(1, terminating, nil).heir(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).listed(epoch),
 			[]string{"terminate m-web-1", "hand over web-1 to m-web-1-heir: its machine is terminating", "launch m-web-1-heir"}},
 		"heir of a silent machine": {newScene(1, nil).machine(1, unreachable, announced(spot)).heir(1, booting, nil).silent(1, epoch).down(1),
-			[]string{"hand over web-1 to m-web-1-heir: the agent is silent and the provider says that it does not run"}},
+			[]string{"hand over web-1 to m-web-1-heir: the agent is silent and the instance is not running"}},
 		"heir is not needed": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).heir(1, converging, nil),
 			[]string{"move m-web-1-heir to terminating: this replacement is no longer needed"}},
 		"heir of a deleted pool": {newScene(1, deleted).machine(1, ready, nil).heir(1, converging, nil),

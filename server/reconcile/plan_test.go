@@ -196,9 +196,9 @@ func TestPlan(t *testing.T) {
 		"launching is repeated": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }), []string{"launch m-web-1"}},
 		"launching too long": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }),
 			[]string{"fail m-web-1 to failed: the provider did not launch it in time"}},
-		"beacon":  {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.BootStage = "started" }), []string{"move m-web-1 to joining: cloud-init has called"}},
-		"key":     {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.KeyFingerprint = "k" }), []string{"move m-web-1 to joining: cloud-init has called"}},
-		"session": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.SessionSeen = true }), []string{"move m-web-1 to converging: the agent is at work"}},
+		"beacon":  {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.BootStage = "started" }), []string{"move m-web-1 to joining: cloud-init has contacted a server"}},
+		"key":     {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.KeyFingerprint = "k" }), []string{"move m-web-1 to joining: cloud-init has contacted a server"}},
+		"session": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.SessionSeen = true }), []string{"move m-web-1 to converging: the agent is applying the configuration"}},
 		"boot deadline": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }),
 			[]string{"fail m-web-1 to failed: no sign of life within the boot deadline"}},
 		"stopped while booting": {newScene(1, nil).machine(1, booting, nil).down(1), []string{"fail m-web-1 to failed: the machine stopped while booting"}},
@@ -242,7 +242,7 @@ func TestPlan(t *testing.T) {
 		"unknown presence":                 {func() *scene { s := newScene(1, nil).machine(1, ready, nil); clear(s.view.Presence); return s }(), nil},
 		"agent is back":                    {newScene(1, nil).machine(1, unreachable, nil).proof(1, 1, proven), []string{"move m-web-1 to ready: the agent is back"}},
 		"back, not proven":                 {newScene(1, nil).machine(1, unreachable, nil), []string{"move m-web-1 to converging: the agent is back"}},
-		"lost":                             {newScene(1, nil).machine(1, unreachable, nil).silent(1, now.Add(-120*time.Second)).down(1), []string{"move m-web-1 to terminating: replaced: the agent is silent and the provider says that it does not run"}},
+		"lost":                             {newScene(1, nil).machine(1, unreachable, nil).silent(1, now.Add(-120*time.Second)).down(1), []string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running"}},
 		"silent but not for the full time": {newScene(1, nil).machine(1, unreachable, nil).silent(1, now.Add(-119*time.Second)).down(1), nil},
 		"silent but running":               {newScene(1, nil).machine(1, unreachable, nil).silent(1, now.Add(-5*time.Minute)).listed(now), nil},
 		"silent, provider unknown": {func() *scene {
@@ -255,7 +255,7 @@ func TestPlan(t *testing.T) {
 			machine(1, unreachable, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }).silent(1, now.Add(-5*time.Minute)),
 			[]string{"move m-web-1 to terminating: replaced: the agent has been silent for too long"}},
 		"brake on repair": {newScene(3, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, unreachable, nil).silent(2, epoch).down(2).machine(3, ready, nil),
-			[]string{"move m-web-1 to terminating: replaced: the agent is silent and the provider says that it does not run",
+			[]string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running",
 				"say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 		"brake while one is replaced": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
 			[]string{"move m-web-2 to gone: ", "say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
@@ -310,7 +310,7 @@ func TestPlan(t *testing.T) {
 
 // TestOrphansOfARestore: machines that were made after the snapshot are not lost before a person can restore a newer one.
 func TestOrphansOfARestore(t *testing.T) {
-	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that no record explains, " +
+	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
 		s := newScene(0, nil)
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: incarnation})

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// verdict is what the proofs about a machine amount to.
+// verdict summarizes the proofs about a machine.
 type verdict int
 
 const (
@@ -23,11 +23,11 @@ const (
 	proven
 	// refuted: an assumption does not hold.
 	refuted
-	// unmet: a check does not hold that a newer generation brings. The machine serves as before.
+	// unmet: a check that a newer generation adds fails. The machine stays in service.
 	unmet
 )
 
-// opinion is what one peer has against a machine; nothing where it is empty.
+// opinion is a peer's objection to a machine. bad is empty if it has none.
 type opinion struct{ observer, bad string }
 
 // judge weighs the newest proofs about a machine. Agents report changes only, so a proof stands until its observer
@@ -35,7 +35,7 @@ type opinion struct{ observer, bad string }
 func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, string) {
 	id := m.GetMetadata().GetName()
 	allowed := pool.GetSpec().GetVerify().GetUnprovable()
-	own, wrong, lacks, missing := 0, "", "", asked(pool.GetSpec())
+	own, wrong, lacks, missing := 0, "", "", requiredExtras(pool.GetSpec())
 	// A machine has few observers, and there are many machines: a short list is quicker than a map.
 	peers := p.opinions[:0]
 	for proof := range p.Snapshot.Proofs(id) {
@@ -48,7 +48,7 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 			} else if peers[at].bad == "" {
 				peers[at].bad = bad
 			}
-		case bad != "" && p.brought(pool, m, proof):
+		case bad != "" && p.isNewCheck(pool, m, proof):
 			lacks = cmp.Or(lacks, bad)
 		case bad != "":
 			wrong = cmp.Or(wrong, bad)
@@ -68,10 +68,10 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 	}
 	for _, c := range pool.GetSpec().GetChecks() {
 		if name := state.CheckAssumption(c); p.Snapshot.Proof(id, name, id) == nil {
-			return waiting, name + " is not proven yet" // the agent may be older than checks
+			return waiting, name + " is not proven yet" // The agent may predate checks.
 		}
 	}
-	// What the check asks for may come with the machine's turn.
+	// The check may depend on a change that is waiting for the machine's turn.
 	if lacks != "" && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
 		return unmet, lacks
 	}
@@ -100,8 +100,8 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 	return waiting, "no peer has proven it yet"
 }
 
-// brought says whether a proof is of a check that comes with a newer generation than the one that was last proven on a machine.
-func (p *planner) brought(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) bool {
+// isNewCheck reports whether a proof is for a check that was added or changed after the machine's last proven generation.
+func (p *planner) isNewCheck(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) bool {
 	if !strings.HasPrefix(proof.GetAssumption(), "check.") || m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
 		return false
 	}
@@ -111,15 +111,15 @@ func (p *planner) brought(pool *provisionrv1.Pool, m *provisionrv1.Machine, proo
 	})
 }
 
-// extras are the assumptions that a machine only proves about itself where its pool asks for them, beside those that every
-// machine of every version proves. An agent that does not know one would leave it out, and must not be taken for ready.
+// extras are the assumptions that a machine proves only if its pool asks for them. An older agent omits those it does not support, and must
+// not count as ready.
 var extras = [...]string{
 	"repositories", "downloads", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "network", "vpn", "ospolicy", "firewall.egress",
 	"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock",
 	"hadoop.java", "hugepages", "startup",
 }
 
-// extraSet has a bit for each of extras: pools are judged by the thousand.
+// extraSet is a bit set of extras, which avoids an allocation for each machine in each plan.
 type extraSet uint32
 
 func (e *extraSet) add(wanted bool, names ...string) {
@@ -142,8 +142,8 @@ func (e extraSet) any() bool { return e != 0 }
 
 func (e extraSet) first() string { return extras[bits.TrailingZeros32(uint32(e))] }
 
-// asked returns what the pool asks of its machines to prove beside what all do.
-func asked(spec *provisionrv1.PoolSpec) extraSet {
+// requiredExtras returns the extras that a pool requires.
+func requiredExtras(spec *provisionrv1.PoolSpec) extraSet {
 	var e extraSet
 	n, o := spec.GetNetworking(), spec.GetOsPolicy()
 	e.add(len(spec.GetRepositories()) > 0, "repositories")
@@ -166,7 +166,7 @@ func asked(spec *provisionrv1.PoolSpec) extraSet {
 	return e
 }
 
-// livePeers returns how many machines of the pool that is being planned could be expected to look at others.
+// livePeers counts the machines of the current pool that are expected to check their peers.
 func (p *planner) livePeers() int {
 	if p.peers < 0 {
 		p.peers = 0
@@ -179,8 +179,7 @@ func (p *planner) livePeers() int {
 	return p.peers
 }
 
-// live says whether the machine, one of the pool that is being planned, could be expected to look at its peers. Heirs look as
-// well, but nobody waits for them.
+// live reports whether a holder in the current pool is expected to check its peers. Heirs check them too, but are not waited for.
 func (p *planner) live(m *provisionrv1.Machine) bool {
 	if m == nil || m.GetMetadata().GetDeleted() != nil || !m.GetStatus().GetSessionSeen() || m.GetStatus().GetQuarantined() != "" {
 		return false

@@ -8,10 +8,10 @@ import (
 
 // A column that the pool asks for is waited for; others are not.
 func TestAsked(t *testing.T) {
-	if a := asked(&provisionrv1.PoolSpec{Networking: &provisionrv1.Networking{}, OsPolicy: &provisionrv1.OsPolicy{Reboot: "coordinated"}}); a.any() {
+	if a := requiredExtras(&provisionrv1.PoolSpec{Networking: &provisionrv1.Networking{}, OsPolicy: &provisionrv1.OsPolicy{Reboot: "coordinated"}}); a.any() {
 		t.Errorf("a pool that asks for nothing is asked for %s", a.first())
 	}
-	all := asked(&provisionrv1.PoolSpec{
+	all := requiredExtras(&provisionrv1.PoolSpec{
 		Repositories: []*provisionrv1.Repository{{}}, Downloads: []*provisionrv1.Download{{}}, Sysctl: map[string]string{"a": "b"},
 		Modules: []*provisionrv1.KernelModule{{}}, Timezone: "UTC", Locale: "C", Swap: &provisionrv1.Swap{}, Filesystems: []*provisionrv1.Filesystem{{}},
 		Networking: &provisionrv1.Networking{Mtu: 1400}, Vpn: &provisionrv1.PoolVpn{}, OsPolicy: &provisionrv1.OsPolicy{Selinux: "disabled"},

@@ -15,22 +15,21 @@ import (
 )
 
 const (
-	// RebootDeadline is how long a machine may take to boot again.
+	// RebootDeadline is how long a reboot may take.
 	RebootDeadline = 10 * time.Minute
-	// askGrace is how long the member that committed a reboot has to ask for it, and askAgain the time between later
-	// questions: the machine needs some to go down.
+	// askGrace is how long the member that committed a reboot has to request it. askAgain separates later requests, since shutting down
+	// takes time.
 	askGrace = 15 * time.Second
 	askAgain = 30 * time.Second
-	// askTimeout bounds one question.
+	// askTimeout limits one request.
 	askTimeout = 15 * time.Second
-	// rebootRest is the least time between two coordinated reboots of a machine: one that says that it needs another after
-	// each is not rebooted without end.
+	// rebootRest is the minimum time between a machine's coordinated reboots, which prevents a reboot loop.
 	rebootRest = 24 * time.Hour
 )
 
-// Agents asks agents, through whichever member has their session.
+// Agents sends requests to agents through the member that has their session.
 type Agents interface {
-	// Ask has kind Canceled where the session ended before the answer: the machine may be about to boot.
+	// Ask fails with kind Canceled if the session ends before the answer, which a reboot can cause.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
@@ -40,13 +39,13 @@ func (p *planner) rebooting(m *provisionrv1.Machine) bool {
 	return r != nil && !p.passed(r.GetDeadline())
 }
 
-// deadBefore says that a machine was silent already when it was asked to boot again: it cannot have agreed.
-func deadBefore(m *provisionrv1.Machine, seen Presence) bool {
+// silentBeforeReboot reports whether a machine was already silent when its reboot was requested, so that it cannot be rebooting.
+func silentBeforeReboot(m *provisionrv1.Machine, seen Presence) bool {
 	asked := m.GetStatus().GetReboot().GetSince().AsTime()
 	return seen.SilentSince.Before(asked) || m.GetStatus().GetPhase() == unreachable && m.GetStatus().GetSince().AsTime().Before(asked)
 }
 
-// askReboot repeats the question of a reboot that is committed, for as long as the machine is as it was before.
+// askReboot repeats the request for a committed reboot until the boot id changes.
 func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	id, r := m.GetMetadata().GetName(), m.GetStatus().GetReboot()
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
@@ -60,8 +59,8 @@ func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	}
 }
 
-// overdue says that a machine should have booted again and has not, as long as that matters: until it boots or, where
-// nothing requires the reboot, until the record of it is closed.
+// overdue describes a missed reboot deadline, or returns "". It applies until the machine reboots or, if no reboot is required, until the
+// record is closed.
 func (p *planner) overdue(m *provisionrv1.Machine) string {
 	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
 	switch {
@@ -74,7 +73,7 @@ func (p *planner) overdue(m *provisionrv1.Machine) string {
 	return fmt.Sprintf("it did not reboot by %s", r.GetDeadline().AsTime().Format(time.RFC3339))
 }
 
-// mustReboot says why a machine is to boot again, if its pool leaves that to the servers.
+// mustReboot returns why a machine needs a coordinated reboot now, or "".
 func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
@@ -88,17 +87,16 @@ func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
 	return ""
 }
 
-// settled says whether a machine is connected and as it should be.
+// settled reports whether a machine is connected and has converged.
 func (p *planner) settled(m *provisionrv1.Machine) bool {
 	return p.Presence[m.GetMetadata().GetName()].Connected && p.converged(m)
 }
 
-// MayReboot says, with kind Conflict, why a machine may not be taken away for a reboot by hand: the others that do not serve
-// use up what its pool allows.
+// MayReboot returns an error of kind Conflict if a manual reboot would exceed the pool's maxUnavailable.
 func MayReboot(s *state.Snapshot, m *provisionrv1.Machine) error {
 	pool := s.Pool(m.GetSpec().GetPool())
 	if m.GetStatus().GetPhase() != ready || pool == nil {
-		return nil // It takes nothing away.
+		return nil // The machine is already out of service.
 	}
 	away, most := s.Away(pool, m.GetMetadata().GetName()), state.MaxUnavailable(pool)
 	if away < most {
@@ -106,10 +104,10 @@ func MayReboot(s *state.Snapshot, m *provisionrv1.Machine) error {
 	}
 	return errs.New(errs.Conflict, "cannot reboot %s now: %d other machines of pool %s do not serve, and its safety.maxUnavailable is %d",
 		m.GetSpec().GetSlot(), away, m.GetSpec().GetPool(), most).
-		WithHint("wait until they are ready, or allow more in the pool")
+		WithHint("wait until they are ready, or raise safety.maxUnavailable")
 }
 
-// reboot commits that a machine boots again, unless that is committed already, and asks its agent for it.
+// reboot commits a reboot if necessary, and then sends the request to the agent.
 func (c caller) reboot(ctx context.Context, a Action) result {
 	if c.Agents == nil {
 		return result{err: errs.New(errs.Unsupported, "cannot reboot %s: this server cannot ask agents", a.Machine)}

@@ -12,20 +12,20 @@ import (
 	"github.com/provisionr/provisionr/server/scaling"
 )
 
-// result is what came of an action or a list.
+// result is the outcome of an action or a list.
 type result struct {
 	action  Action
 	listing *listed
 	groups  *grouped
 	at      time.Time
 	err     error
-	// refused says that the provider has definitely made nothing, and that another choice may be taken.
+	// refused is set if the provider definitely created nothing, so another choice may be tried.
 	refused bool
-	// stale says that what was ensured and offered for the pool does not hold any more.
+	// stale names a pool whose cached offer and firewall group are no longer valid.
 	stale string
 	// generation of the network that was ensured, as committed.
 	generation uint64
-	// health is what a pool's checks said.
+	// health is the result of Examine.
 	health *change.Health
 	// survey and history are the results of Survey and Autoscale.
 	survey  *JobSurvey
@@ -41,11 +41,11 @@ func (t *term) recordResult(r result) {
 		t.recordListing(r.listing, r.err)
 		return
 	case r.groups != nil:
-		t.takeGroups(r.groups, r.err)
+		t.recordGroups(r.groups, r.err)
 		return
 	}
 	delete(t.inFlight, r.action.Key())
-	t.hinder(r.action, r.err)
+	t.recordObstacle(r.action, r.err)
 	if r.action.Op == Launch {
 		t.recordLaunch(r)
 	}
@@ -164,27 +164,27 @@ func retryBounds(err error) (base, limit time.Duration) {
 	return 200 * time.Millisecond, 30 * time.Second
 }
 
-// toldAfter is how many times in a row a provider must fail to say what it offers before a machine tells it: some seconds.
-const toldAfter = 5
+// showAfterFailures is how many Resolve calls must fail in a row before a machine's status shows the error. That takes a few seconds.
+const showAfterFailures = 5
 
-// hinder keeps why machines cannot be launched yet, for them to tell. An error that comes of the moment does not take the place of
-// another: its words may differ each time.
-func (t *term) hinder(a Action, err error) {
+// recordObstacle stores why machines cannot be launched, for their status. A transient error does not replace an earlier one, because its text may
+// differ each time.
+func (t *term) recordObstacle(a Action, err error) {
 	if a.Op != Ensure && a.Op != EnsureFirewall && a.Op != Begin {
 		return
 	}
 	key := a.Key()
 	_, known := t.Blocked[key]
 	switch {
-	case err == nil, a.Op == Begin && lasting(err): // then the machine has its reason already
+	case err == nil, a.Op == Begin && lasting(err): // beginFailed has already set the machine's reason.
 		delete(t.Blocked, key)
-	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == Begin && t.retries[a.retryKey()].failures < toldAfter:
+	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == Begin && t.retries[a.retryKey()].failures < showAfterFailures:
 	default:
 		t.Blocked[key] = err.Error()
 	}
 }
 
-// lasting reports whether an error says what is wrong, and not only that something is.
+// lasting reports whether an error has a definite cause, as opposed to a transient or unknown one.
 func lasting(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:

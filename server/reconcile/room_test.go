@@ -22,7 +22,7 @@ func TestFullRange(t *testing.T) {
 		w.Pool("web", 5, tiny)
 		w.Until("four of five are ready", w.PoolReady("web", 4))
 		time.Sleep(9 * time.Minute)
-		const want = "4 of 5 machines are ready; 1 cannot be made: network tiny (10.99.0.0/29) has no free address: " +
+		const want = "4 of 5 machines are ready; 1 cannot be created: network tiny (10.99.0.0/29) has no free address: " +
 			"make a larger network, or wait until machines that are going are gone"
 		if got := state.PoolStatus(w.Read(), w.Read().Pool("web")).GetMessage(); got != want {
 			t.Errorf("the pool says %q", got)

@@ -13,16 +13,16 @@ import (
 const (
 	// maxProposals bounds the commands in flight.
 	maxProposals = 64
-	// maxBegins bounds the machines for which offers are asked at one provider.
+	// maxBegins limits the concurrent Begin actions for one provider.
 	maxBegins = 64
 	// maxInFlight bounds all actions in flight.
 	maxInFlight = 256
 	// restBetweenPlans is the minimum pause between plans, which batches changes. Slow plans pause longer.
 	restBetweenPlans = 10 * time.Millisecond
-	// repeatSaying is how long a repeated event is suppressed.
-	repeatSaying = 10 * time.Minute
-	// maxSaid bounds the set of suppressed events. A full set is cleared, so its events are recorded once more.
-	maxSaid = 4096
+	// repeatEventAfter is how long a repeated event is suppressed.
+	repeatEventAfter = 10 * time.Minute
+	// maxSuppressed bounds the set of suppressed events. A full set is cleared, so its events are recorded once more.
+	maxSuppressed = 4096
 )
 
 // term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
@@ -37,8 +37,8 @@ type term struct {
 	accounts map[string]*account
 	inFlight map[string]work
 	retries  map[string]retry
-	said     map[string]time.Time
-	// observed is when presence was last looked at.
+	recorded map[string]time.Time
+	// observed is when Presence was last updated.
 	observed time.Time
 	// demands are those of the last plan, by provider.
 	demands map[string]demand
@@ -62,7 +62,7 @@ type retry struct {
 func newTerm(l *Loop) *term {
 	return &term{
 		Loop: l, Memory: NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16),
-		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, said: map[string]time.Time{},
+		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
 }
 
@@ -74,7 +74,7 @@ func (t *term) run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		// The channels come before the reads: a change in between is not missed.
+		// Watch before reading, so that no change is missed.
 		changed := t.Store.Watch(state.TableCluster, state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders, state.TableProofs, state.TableRuns, state.TableWorkflows)
 		sessions := t.Sessions.Changed()
 		start := time.Now()

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// upgradeGrace is how long an agent that was asked to upgrade itself may take to be back.
+// upgradeGrace is how long an agent may take to upgrade and reconnect.
 const upgradeGrace = 3 * time.Minute
 
 // upgradeOldAgents upgrades agents that predate turns, one machine of a pool at a time. If an upgrade does not take effect, it warns and
@@ -29,7 +29,7 @@ func (b *budget) upgradeOldAgents(p *planner) {
 		if asked := p.recall(id).Upgraded; !asked.IsZero() {
 			if p.due(asked.Add(upgradeGrace)) {
 				p.warn("AgentOutdated", b.pool.GetMetadata().GetName(), m, "the agent of "+m.GetSpec().GetSlot()+
-					" is of an earlier release and could not be upgraded: it interrupts what it serves as soon as something changes; see `provisionr agents upgrade`")
+					" is of an earlier release and could not be upgraded: it restarts services without waiting for a turn; see `provisionr agents upgrade`")
 			}
 			return
 		}

@@ -26,7 +26,7 @@ type View struct {
 	DesiredHash func(machineID string) string
 	// LaunchAhead is how many machines of a provider may wait for their launch call. Zero means DefaultLaunchAhead.
 	LaunchAhead int
-	// OrphanGrace is how long an unexplained instance lives. Zero means DefaultOrphanGrace.
+	// OrphanGrace is how long an orphan is left running. Zero means DefaultOrphanGrace.
 	OrphanGrace time.Duration
 }
 
@@ -36,17 +36,17 @@ type Listing struct {
 	Known bool
 	// Started is when listing began. The list includes everything that existed before then.
 	Started time.Time
-	// Instances by machine id, those that count as absent left out.
+	// Instances is keyed by machine id, and omits those that are gone.
 	Instances map[string]provider.Instance
 	// Duplicates holds the sorted provider ids of the live instances of each machine that is listed more than once.
 	Duplicates map[string][]string
-	// Grouped says that the provider has firewall groups.
+	// Grouped is set if the provider has firewall groups.
 	Grouped bool
 	// Capabilities of the provider.
 	Capabilities provider.Capabilities
 }
 
-// running says whether the machine is listed as starting or running.
+// running reports whether the machine is listed as starting or running.
 func (l Listing) running(machineID string) bool {
 	i, ok := l.Instances[machineID]
 	return ok && live(i)
@@ -61,7 +61,7 @@ type Presence struct {
 	Connected bool
 	// SilentSince is when this leader first missed the agent; zero while connected.
 	SilentSince time.Time
-	// Unsure says that some member could not be asked whether it has the agent.
+	// Unsure is set if the agent might be connected to a member that does not answer.
 	Unsure bool
 	// Returned is when it last came back after its machine was unreachable.
 	Returned time.Time

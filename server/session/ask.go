@@ -13,17 +13,15 @@ import (
 )
 
 const (
-	// askTimeout bounds the wait for an answer where the caller does not.
+	// askTimeout applies if the caller's context has no deadline.
 	askTimeout = 30 * time.Second
-	// maxAsk is the largest question to an agent, in octets.
+	// maxAsk limits a request to an agent, in bytes.
 	maxAsk = maxMessage - 64<<10
 )
 
-// Ask asks the agent of a machine with a session here, and returns its answer. The question's id is set here. It has kind
-// NotFound where the machine has no session here, Canceled where the session ends before the answer, as it may when the agent
-// does what it was asked, Timeout where none comes within the bound of ctx, or else half a minute: an agent that is older than
-// the question stays silent. What the agent says that it cannot do has kind Conflict, and so has a reboot of another boot than
-// the present one.
+// Ask sends a request to an agent that is connected to this member, and assigns its id. Errors have kind NotFound without a session;
+// Canceled if the session ends first, which the request itself may cause; Timeout without an answer, for example from an agent that
+// predates the request; and Conflict if the agent refuses or a reboot names an earlier boot.
 func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s, err := h.session(machineID)
 	if err != nil {
@@ -33,7 +31,7 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 		return nil, errs.New(errs.Conflict, "%s has already rebooted", s.slot)
 	}
 	if size := proto.Size(ask); size > maxAsk {
-		return nil, errs.New(errs.Exhausted, "cannot ask %s: the question has %d bytes, more than %d", s.slot, size, maxAsk)
+		return nil, errs.New(errs.Exhausted, "cannot ask %s: the request has %d bytes, more than %d", s.slot, size, maxAsk)
 	}
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -50,7 +48,7 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 			return nil, errs.New(errs.Timeout, "the agent of %s did not answer in time", s.slot).
-				WithHint("an agent older than this server may not know the question: `provisionr agents upgrade %s`", s.slot)
+				WithHint("an older agent may not support the request: `provisionr agents upgrade %s`", s.slot)
 		}
 		return nil, context.Cause(ctx)
 	case <-x.ended:
@@ -63,12 +61,12 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 	}
 }
 
-// answered hands an answer to who waits for it.
-func (s *session) answered(a *agentv1.Answer) {
+// deliverAnswer passes an answer to the waiting caller.
+func (s *session) deliverAnswer(a *agentv1.Answer) {
 	if x := s.exchange(a.GetId()); x != nil {
 		select {
 		case x.answer <- a:
-		default: // One answer is enough.
+		default: // Ignore duplicates.
 		}
 	}
 }

@@ -149,7 +149,7 @@ func TestAuditedDifferencesAreEvents(t *testing.T) {
 	for e := range m.log.store.Read().Events(0) {
 		events[e.GetReason()] = e.GetMessage()
 	}
-	if got := events["AuditDifference"]; !strings.Contains(got, "file//etc/motd") || !strings.Contains(got, "-old\n+new") || !strings.Contains(got, "left as it is") {
+	if got := events["AuditDifference"]; !strings.Contains(got, "file//etc/motd") || !strings.Contains(got, "-old\n+new") || !strings.Contains(got, "left unchanged") {
 		t.Errorf("audit %q", got)
 	}
 	if got := events["DriftRepaired"]; !strings.Contains(got, "-was\n+is") {

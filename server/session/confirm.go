@@ -28,34 +28,34 @@ const (
 	sshPort     = port.SSH
 	// reachTimeout bounds one attempt to reach a port, greeting included.
 	reachTimeout = 3 * time.Second
-	// probeTimeout bounds the wait for a peer that tries for the server.
+	// probeTimeout limits the wait for a peer's probe.
 	probeTimeout = 2*reachTimeout + time.Second
-	// maxPeers is how many peers try where the server itself fails.
+	// maxPeers is how many peers probe a port that the server cannot reach.
 	maxPeers = 3
-	// maxGreeting bounds the greeting that is read, in octets.
+	// maxGreeting bounds the greeting that is read, in bytes.
 	maxGreeting = 255
 	// maxConfirms bounds the confirmations in progress on this member.
 	maxConfirms = 128
 )
 
-// Confirm says who reaches the asked ports of the calling machine from outside: this member or, for the ports that it
-// does not reach, some of the machine's peers. That nobody does is no error: the attempts say why.
+// Confirm probes ports of the calling machine from this member, and then from some peers if that fails. An unreachable port is not an
+// error: the response lists each attempt.
 func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv1.ConfirmResponse, error) {
-	m, err := h.calling(ctx, "confirm")
+	m, err := h.authenticate(ctx, "confirm")
 	if err != nil {
 		return nil, err
 	}
 	ports := slices.Compact(slices.Sorted(slices.Values(req.GetPorts())))
 	for _, port := range ports {
 		if port != sshPort && port != confirmPort {
-			return nil, errs.New(errs.Denied, "port %d is not one that can be confirmed: these are %d and %d", port, sshPort, confirmPort)
+			return nil, errs.New(errs.Denied, "port %d cannot be confirmed: the allowed ports are %d and %d", port, sshPort, confirmPort)
 		}
 	}
-	giveBack, err := h.confirms.take(m.GetMetadata().GetName(), "confirmations")
+	release, err := h.confirms.take(m.GetMetadata().GetName(), "confirmations")
 	if err != nil {
 		return nil, err
 	}
-	defer giveBack()
+	defer release()
 	snapshot := h.cfg.State.Read()
 	addresses := dnszone.Addresses(snapshot, m)
 	if len(addresses) == 0 {
@@ -75,7 +75,7 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 	return resp, nil
 }
 
-// greeted says whether an attempt met what is meant to listen on the port.
+// greeted reports whether the expected service answered a probe.
 func greeted(r *agentv1.Reach, machineID string) bool {
 	if r.GetPort() == confirmPort {
 		return r.GetGreeting() == machineID
@@ -83,7 +83,7 @@ func greeted(r *agentv1.Reach, machineID string) bool {
 	return strings.HasPrefix(r.GetGreeting(), "SSH-")
 }
 
-// reach has this member itself try all ports at the same time.
+// reach probes all ports concurrently from this member.
 func (h *Hub) reach(ctx context.Context, address string, ports []uint32) []*agentv1.Reach {
 	reached := make([]*agentv1.Reach, len(ports))
 	var all sync.WaitGroup
@@ -115,7 +115,7 @@ func (h *Hub) reachPort(ctx context.Context, address string, port uint32) *agent
 	return r
 }
 
-// greeting reads the first line. One that is longer than the bound is cut there.
+// greeting reads the first line, up to maxGreeting bytes.
 func greeting(from io.Reader) (string, error) {
 	line, err := bufio.NewReaderSize(io.LimitReader(from, maxGreeting), maxGreeting+1).ReadString('\n')
 	line = text.Head(strings.TrimRight(line, "\r\n"), maxGreeting)
@@ -125,7 +125,7 @@ func greeting(from io.Reader) (string, error) {
 	return "", cmp.Or(err, errors.New("an empty line"))
 }
 
-// probe has peers of the machine try at the same time, and returns their attempts.
+// probe asks the machine's peers to probe it concurrently, and returns their attempts.
 func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, probe *agentv1.Probe) []*agentv1.Reach {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -157,7 +157,7 @@ func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionr
 	return slices.Concat(attempts...)
 }
 
-// peersOf returns connected machines that may look at one: of its pool, the next ones by index first, then of its network.
+// peersOf selects connected machines to probe m: the next ones in its pool by index, then others in its network.
 func peersOf(s *state.Snapshot, m *provisionrv1.Machine, connected map[string]bool) []*provisionrv1.Machine {
 	if len(connected) == 0 {
 		return nil

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxExchanges is how many commands, verifications and questions may be in progress on one machine.
+	// maxExchanges limits the concurrent commands, verifications and requests on one machine.
 	maxExchanges = 32
-	// maxOutput is how many messages of output wait for a slow reader, for at most slowReader; then the command is cut off.
+	// maxOutput is the number of buffered output messages. A command is cancelled if the buffer stays full for slowReader.
 	maxOutput  = 64
 	slowReader = 5 * time.Second
 )
@@ -24,12 +24,12 @@ type exchange struct {
 	output chan *agentv1.ExecOutput
 	// answer gets the answer to a question.
 	answer chan *agentv1.Answer
-	// over is closed when nobody waits any more; ended when the session is over.
+	// over is closed when the caller stops waiting, and ended when the session ends.
 	over, ended chan struct{}
 }
 
-// Exec runs a command on a machine with a session here, and sends what it prints and how it ends, each under the name
-// slot. It has kind NotFound where the machine has no session here. When ctx ends, the command is killed.
+// Exec runs a command on a connected machine and streams its output and exit status, labelled with slot. It fails with kind NotFound if the
+// machine has no session here. Cancelling ctx kills the command.
 func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
 	s, err := h.session(machineID)
 	if err != nil {
@@ -66,7 +66,7 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 	}
 }
 
-// responseOf maps output; last says that nothing follows.
+// responseOf converts an output message. last is set for the final one.
 func responseOf(slot string, out *agentv1.ExecOutput) (response *provisionrv1.ExecResponse, last bool) {
 	response = &provisionrv1.ExecResponse{Machine: slot}
 	switch event := out.GetEvent().(type) {
@@ -85,7 +85,7 @@ func responseOf(slot string, out *agentv1.ExecOutput) (response *provisionrv1.Ex
 }
 
 // Verify asks a machine with a session here to prove its assumptions again, and returns when the proofs are committed. The error has
-// kind NotFound where the machine has no session here.
+// kind NotFound if the machine has no session here.
 func (h *Hub) Verify(ctx context.Context, machineID string) error {
 	s, err := h.session(machineID)
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *session) begin() (id string, x *exchange, err error) {
 		return "", nil, errs.New(errs.Unavailable, "the session of %s has ended", s.slot)
 	}
 	if len(s.waiting) >= maxExchanges {
-		return "", nil, errs.New(errs.Exhausted, "%d commands and questions wait for %s already", maxExchanges, s.slot)
+		return "", nil, errs.New(errs.Exhausted, "%d commands and requests are already in progress on %s", maxExchanges, s.slot)
 	}
 	id = rand.Text()
 	x = &exchange{
@@ -132,7 +132,7 @@ func (s *session) finish(id string, x *exchange) {
 	delete(s.waiting, id)
 }
 
-// endExchanges tells all who wait that the session is over.
+// endExchanges wakes all waiting callers when the session ends.
 func (s *session) endExchanges() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +148,7 @@ func (s *session) exchange(id string) *exchange {
 	return s.waiting[id]
 }
 
-// deliver hands output to who waits for it. A slow reader holds the whole session up, but not for long.
+// deliver passes output to the waiting caller. A slow caller blocks the session for at most slowReader.
 func (s *session) deliver(ctx context.Context, out *agentv1.ExecOutput) {
 	x := s.exchange(out.GetId())
 	if x == nil {
@@ -170,7 +170,7 @@ func (s *session) deliver(ctx context.Context, out *agentv1.ExecOutput) {
 	}
 }
 
-// cutOff ends a command whose output is not read, in place of the oldest output that waits.
+// cutOff cancels a command whose output is not read. It drops the oldest message to make room for the error.
 func (s *session) cutOff(id string, x *exchange) {
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ExecCancel{ExecCancel: &agentv1.ExecCancel{Id: id}}})
 	select {

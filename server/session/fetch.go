@@ -15,9 +15,9 @@ import (
 const (
 	// maxFetches bounds the transfers of programs in progress on this member.
 	maxFetches = 32
-	// fetchChunk is the size of one message, in octets: no more than the window of a connection.
+	// fetchChunk is the size of one message, in bytes: no more than the window of a connection.
 	fetchChunk = 32 << 10
-	// fetchTimeout bounds one transfer: who reads so slowly goes on with another, from where it got.
+	// fetchTimeout limits one transfer. A slow agent resumes at its offset with a new call.
 	fetchTimeout = 10 * time.Minute
 )
 
@@ -26,19 +26,19 @@ func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer
 	if h.cfg.Programs == nil {
 		return errs.New(errs.Unsupported, "this server has no programs")
 	}
-	m, err := h.calling(stream.Context(), "fetch")
+	m, err := h.authenticate(stream.Context(), "fetch")
 	if err != nil {
 		return err
 	}
 	content, size, ok := h.cfg.Programs.Program(req.GetSha256())
 	if !ok {
 		return errs.New(errs.NotFound, "this server has no program with that hash").
-			WithHint("servers of one cluster should be of one version: another may have it")
+			WithHint("another server may have it; run the same version on all servers")
 	}
 	if req.GetOffset() > uint64(size) {
 		return errs.New(errs.Invalid, "the program has %d bytes: there is nothing at %d", size, req.GetOffset())
 	}
-	giveBack, err := h.fetches.take(m.GetMetadata().GetName(), "transfers of programs")
+	release, err := h.fetches.take(m.GetMetadata().GetName(), "transfers of programs")
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer
 	done := make(chan error, 1)
 	// Returning ends the stream, and with it a Send that waits for a reader.
 	go func() {
-		defer giveBack()
+		defer release()
 		done <- sendProgram(stream, io.NewSectionReader(content, int64(req.GetOffset()), size-int64(req.GetOffset())), size)
 	}()
 	select {
@@ -62,7 +62,7 @@ func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer
 func sendProgram(stream grpc.ServerStreamingServer[agentv1.FetchResponse], from io.Reader, size int64) error {
 	first := true
 	for {
-		// A message may be kept until it is written, so each has its own room.
+		// gRPC may retain a message until it is written, so the buffer cannot be reused.
 		chunk := make([]byte, fetchChunk)
 		n, err := io.ReadFull(from, chunk)
 		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {

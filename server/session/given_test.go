@@ -343,14 +343,14 @@ func TestFetch(t *testing.T) {
 }
 
 func TestPlacesAreBounded(t *testing.T) {
-	p := newPlaces(3)
+	p := newConcurrencyLimit(3)
 	var back []func()
 	for _, id := range []string{"m-1", "m-1", "m-2"} {
-		giveBack, err := p.take(id, "calls")
+		release, err := p.take(id, "calls")
 		if err != nil {
 			t.Fatal(err)
 		}
-		back = append(back, giveBack)
+		back = append(back, release)
 	}
 	if _, err := p.take("m-3", "calls"); !errs.Is(err, errs.Exhausted) {
 		t.Errorf("a fourth: %v", err)

@@ -57,15 +57,15 @@ type Peers interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
-// Secrets opens the values of secrets.
+// Secrets decrypts secrets.
 type Secrets interface {
 	OpenSecret(s *provisionrv1.Secret) ([]byte, error)
 }
 
 // HostSigner certifies SSH host keys.
 type HostSigner interface {
-	// SignHost certifies a public key in the form of authorized_keys(5); the certificate is in the form of the files named
-	// ...-cert.pub. What is no public key has kind Invalid.
+	// SignHost signs a public key in authorized_keys(5) format, and returns the content of a -cert.pub file. A malformed key has kind
+	// Invalid.
 	SignHost(publicKey []byte, principals []string, ttl time.Duration) ([]byte, error)
 }
 
@@ -73,7 +73,7 @@ type HostSigner interface {
 type Programs interface {
 	// Program returns the content with a hash.
 	Program(sha256 []byte) (content io.ReaderAt, size int64, ok bool)
-	// Helpers returns the hashes of what machines may need beside the agent, by NAME/GOARCH as wireguard/amd64.
+	// Helpers returns the hashes of helper binaries by NAME/GOARCH, such as wireguard/amd64.
 	Helpers() map[string][]byte
 }
 
@@ -96,7 +96,7 @@ type Config struct {
 	Programs   Programs
 	// Dial opens a TCP connection to a machine, to see whether it can be reached. Default: a net.Dialer's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// PushInterval is the least time between two passes over all sessions after changes of the state. Zero means 100 ms.
+	// PushInterval is the minimum time between two passes over all sessions after changes of the state. Zero means 100 ms.
 	PushInterval time.Duration
 	// ReportInterval is how long reports are gathered before they are committed. Zero means 50 ms.
 	ReportInterval time.Duration
@@ -111,7 +111,7 @@ type Hub struct {
 
 	mu       sync.Mutex
 	sessions map[string]*session
-	// displaced remembers, for each connected machine, the session that its present one replaced.
+	// displaced remembers, for each connected machine, the session that its current one replaced.
 	displaced map[string]origin
 	revision  uint64
 	changed   chan struct{}
@@ -123,9 +123,9 @@ type Hub struct {
 	compiler desired.Compiler
 	reports  reports
 	// confirms and fetches limit how many slow agent calls run at once.
-	confirms, fetches *places
+	confirms, fetches *concurrencyLimit
 	// Per-machine rate limits.
-	callLimit, reportLimit, eventLimit, factsLimit *pace
+	callLimit, reportLimit, eventLimit, factsLimit *rateLimit
 }
 
 var _ agentv1.AgentServiceServer = (*Hub)(nil)
@@ -151,9 +151,9 @@ func New(cfg Config) (*Hub, error) {
 		revision: uint64(time.Now().UnixNano()),
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
 		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
-		confirms: newPlaces(maxConfirms), fetches: newPlaces(maxFetches),
-		callLimit: newPace(callEvery, callBurst), reportLimit: newPace(reportEvery, reportBurst),
-		eventLimit: newPace(eventEvery, eventBurst), factsLimit: newPace(factsEvery, factsBurst),
+		confirms: newConcurrencyLimit(maxConfirms), fetches: newConcurrencyLimit(maxFetches),
+		callLimit: newRateLimit(callEvery, callBurst), reportLimit: newRateLimit(reportEvery, reportBurst),
+		eventLimit: newRateLimit(eventEvery, eventBurst), factsLimit: newRateLimit(factsEvery, factsBurst),
 	}
 	if h.cfg.Programs != nil {
 		h.compiler.Programs = h.cfg.Programs.Helpers()
@@ -182,7 +182,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	return nil
 }
 
-// caller of the commands that a machine causes.
+// caller returns the identity under which a machine's commands are committed.
 func caller(machineID string) *provisionrv1.Caller {
 	return &provisionrv1.Caller{Name: machineID, Kind: string(pki.Agent)}
 }

@@ -14,7 +14,7 @@ import (
 // Initialize commits a machine's claim to initialize a service, or its report that the data exists. Only the service and epoch in the
 // machine's own spec are accepted.
 func (h *Hub) Initialize(ctx context.Context, req *agentv1.InitializeRequest) (*agentv1.InitializeResponse, error) {
-	m, err := h.calling(ctx, "initialize")
+	m, err := h.authenticate(ctx, "initialize")
 	if err != nil {
 		return nil, err
 	}

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// RenewGrace is how long ago a certificate may have ended that is renewed.
+	// RenewGrace is how long after its expiry a certificate can still be renewed.
 	RenewGrace = 30 * 24 * time.Hour
-	// maxID bounds what is logged of an id that a stranger names.
+	// maxID limits an untrusted id in logs and errors, in bytes.
 	maxID = 64
 	// commitTimeout bounds the wait for a commit on behalf of an agent.
 	commitTimeout = 10 * time.Second
@@ -32,7 +32,7 @@ const (
 func (h *Hub) Join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.JoinResponse, error) {
 	resp, err := h.join(ctx, req)
 	if err != nil {
-		h.refused(ctx, "join", req.GetMachineId(), err)
+		h.logRefusal(ctx, "join", req.GetMachineId(), err)
 		return nil, err
 	}
 	h.cfg.Logger.Info("machine joined", "machine", req.GetMachineId(), "attempt", req.GetAttempt(), "from", remote(ctx))
@@ -51,8 +51,7 @@ func (h *Hub) join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.Join
 	if err != nil {
 		return nil, err
 	}
-	// The machine is one of ours, so that it may cost a look at the leader. What the state refuses for good is decided
-	// by the command, which every member applies alike.
+	// The token is valid, so a round trip to the leader is acceptable. The FSM makes the final decision.
 	m, err := h.record(ctx, req.GetMachineId(), func(m *provisionrv1.Machine) bool {
 		return m.GetStatus().GetAttempt() >= req.GetAttempt() && !awaitsDisks(m)
 	})
@@ -70,13 +69,13 @@ func (h *Hub) join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.Join
 	return h.issue(ctx, m, req.GetAttempt(), key, fingerprint)
 }
 
-// awaitsDisks says that a machine may run without all of its disks: some clouds attach those that are kept to a machine that runs.
-// An agent at work would take another disk for the one that is missing.
+// awaitsDisks reports whether a machine may still lack a kept disk, which some clouds attach after boot. Its agent must not start yet,
+// because it could mistake another disk for the missing one.
 func awaitsDisks(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_LAUNCHING && len(m.GetStatus().GetLaunch().GetKeptDisks()) > 0
 }
 
-// Renew issues a new certificate for the same key. The old one may have ended less than RenewGrace ago.
+// Renew issues a new certificate for the same key, up to RenewGrace after the old one expired.
 func (h *Hub) Renew(ctx context.Context, req *agentv1.RenewRequest) (*agentv1.JoinResponse, error) {
 	id, cert, err := h.identify(ctx)
 	if err != nil {
@@ -84,7 +83,7 @@ func (h *Hub) Renew(ctx context.Context, req *agentv1.RenewRequest) (*agentv1.Jo
 	}
 	resp, err := h.renew(ctx, id, cert, req)
 	if err != nil {
-		h.refused(ctx, "renew", id, err)
+		h.logRefusal(ctx, "renew", id, err)
 	}
 	return resp, err
 }
@@ -146,7 +145,7 @@ func (h *Hub) identify(ctx context.Context) (machineID string, cert *x509.Certif
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.PeerCertificates) == 0 {
 		err := errs.New(errs.Unauthenticated, "this call needs the machine's certificate")
-		h.refused(ctx, "connect", "", err)
+		h.logRefusal(ctx, "connect", "", err)
 		return "", nil, err
 	}
 	cert = info.State.PeerCertificates[0]
@@ -155,42 +154,42 @@ func (h *Hub) identify(ctx context.Context) (machineID string, cert *x509.Certif
 		err = errs.New(errs.Denied, "the certificate is not that of a machine of this cluster")
 	}
 	if err != nil {
-		h.refused(ctx, "connect", id.Name, err)
+		h.logRefusal(ctx, "connect", id.Name, err)
 		return "", nil, err
 	}
 	return id.Name, cert, nil
 }
 
-// admit returns the record of a machine that may speak with the key of its certificate.
+// admit returns a machine's record if the certificate has its key and the machine may connect.
 func (h *Hub) admit(ctx context.Context, id string, cert *x509.Certificate) (*provisionrv1.Machine, error) {
 	fingerprint := pki.CertFingerprint(cert)
 	m, err := h.record(ctx, id, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetKeyFingerprint() == fingerprint })
 	if err != nil {
 		return nil, err
 	}
-	if forgotten(h.cfg.State.Read(), m, cert) {
+	if joinedAfterSnapshot(h.cfg.State.Read(), m, cert) {
 		bind := &raftlogv1.BindKey{Id: id, Attempt: m.GetStatus().GetAttempt(), KeyFingerprint: fingerprint, CertificateSerial: pki.Serial(cert)}
 		if err := h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: bind}}); err != nil {
 			return nil, err
 		}
-		return m, standing(m)
+		return m, checkStanding(m)
 	}
 	if m.GetStatus().GetKeyFingerprint() != fingerprint {
 		return nil, errs.New(errs.Denied, "machine %s is bound to another key", id)
 	}
-	return m, standing(m)
+	return m, checkStanding(m)
 }
 
-// forgotten says that a machine joined after the snapshot was made that the cluster was restored from: no key is recorded for it,
-// and yet it has a certificate, which no machine is given before its key is recorded. One of an earlier launch attempt does not count.
-func forgotten(s *state.Snapshot, m *provisionrv1.Machine, cert *x509.Certificate) bool {
+// joinedAfterSnapshot reports whether a machine joined after the snapshot that the cluster was restored from: it has a certificate but no recorded
+// key, although keys are committed first. Certificates of earlier launch attempts do not count.
+func joinedAfterSnapshot(s *state.Snapshot, m *provisionrv1.Machine, cert *x509.Certificate) bool {
 	status := m.GetStatus()
 	issued, launched := cert.NotBefore.Add(pki.Backdate), status.GetLaunchedAt().AsTime().Truncate(time.Second)
 	return s.Cluster().GetIncarnation() > 1 && status.GetKeyFingerprint() == "" && (status.GetAttempt() <= 1 || !issued.Before(launched))
 }
 
-// standing refuses a machine that is not to be spoken with.
-func standing(m *provisionrv1.Machine) error {
+// checkStanding refuses a machine that is quarantined or being deleted.
+func checkStanding(m *provisionrv1.Machine) error {
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
 	if why := m.GetStatus().GetQuarantined(); why != "" {
 		return errs.New(errs.Denied, "%s (%s) is quarantined: %s", slot, id, why).WithHint("delete the machine; its pool replaces it")
@@ -202,8 +201,8 @@ func standing(m *provisionrv1.Machine) error {
 	return nil
 }
 
-// record returns a machine's record; where the local one does not satisfy, it is read again as fresh as the leader's,
-// for this member may lag behind the one that the machine spoke with before.
+// record returns a machine's record. If the local copy does not satisfy the condition, it first catches up with the leader, because the
+// machine may come from a member that is further ahead.
 func (h *Hub) record(ctx context.Context, id string, satisfies func(*provisionrv1.Machine) bool) (*provisionrv1.Machine, error) {
 	if m := h.cfg.State.Read().Machine(id); m != nil && satisfies(m) {
 		return m, nil
@@ -219,7 +218,7 @@ func (h *Hub) record(ctx context.Context, id string, satisfies func(*provisionrv
 	return nil, errs.New(errs.Denied, "machine %q is not known", text.Head(id, maxID))
 }
 
-// trust returns whom a machine in a network is to believe. Its version is the log position, which only ever grows.
+// trust returns the root certificates and server endpoints for a network. Its version is the log position, so it never decreases.
 func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 	v := s.Version()
 	_, endpoints := s.Endpoints(network)
@@ -229,8 +228,8 @@ func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 	}
 }
 
-// refused logs a refused call and its caller. The agent receives the same error.
-func (h *Hub) refused(ctx context.Context, what, machineID string, err error) {
+// logRefusal logs a refused call and its caller. The agent receives the same error.
+func (h *Hub) logRefusal(ctx context.Context, what, machineID string, err error) {
 	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remote(ctx), "kind", string(errs.KindOf(err)), "error", err)
 }
 

@@ -11,18 +11,18 @@ import (
 	"github.com/provisionr/provisionr/server/desired"
 )
 
-// Bounds of what waits for one agent to read. Desired state and trust are not queued: only the newest matters.
+// Limits of one agent's queues. Desired state and trust are not queued, because only the newest matters.
 const (
 	maxQueued = 256
 	maxWanted = 8192
-	// maxMessage is the largest message from an agent, in octets.
+	// maxMessage is the largest message from an agent, in bytes.
 	maxMessage = 4 << 20
 )
 
 // outbox holds the pending messages for one agent. Adding never blocks; an overflow fails the session.
 type outbox struct {
 	mu sync.Mutex
-	// wake has room for one: the sender looks at everything when it wakes.
+	// wake needs only one slot, because the sender drains all queues when it wakes.
 	wake    chan struct{}
 	queue   []*agentv1.ServerMessage
 	desired *agentv1.Desired
@@ -72,8 +72,7 @@ func slow() error {
 	return errs.New(errs.Exhausted, "the agent does not read what it is sent").WithHint("it may reconnect")
 }
 
-// offer gives the newest desired state, which is sent if a component is another than in the one before, or the machine need not
-// wait any more, or has to.
+// offer queues a desired state if its components or its Wait flag have changed.
 func (o *outbox) offer(c *desired.State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -84,7 +83,7 @@ func (o *outbox) offer(c *desired.State) {
 	o.signal()
 }
 
-// offerTrust gives the newest trust, which is sent if it says something new.
+// offerTrust queues the trust if its roots or endpoints have changed.
 func (o *outbox) offerTrust(t *agentv1.Trust) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -118,8 +117,7 @@ func (o *outbox) want(hashes [][]byte) {
 	o.signal()
 }
 
-// next returns the next message, or none. A component that the newest desired state does not have is passed over: the
-// agent is about to hear of the state that replaced the one it asks about.
+// next returns the next message, or nil. It skips components of superseded states, since the agent is about to receive the newest one.
 func (o *outbox) next() (*agentv1.ServerMessage, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -158,7 +156,7 @@ type sink interface {
 	Send(*agentv1.ServerMessage) error
 }
 
-// send sends what the outbox gets, until it fails. A message that is not taken within the timeout ends the session.
+// send writes the outbox to the stream until either fails. A write that blocks longer than timeout ends the session.
 func (s *session) send(stream sink, timeout time.Duration) error {
 	stalled := time.AfterFunc(time.Hour, func() { s.end(slow()) })
 	defer stalled.Stop()

@@ -9,7 +9,7 @@ import (
 
 func TestPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPace(time.Second, 3)
+		p := newRateLimit(time.Second, 3)
 		count := func(id string) (n int) {
 			for range 10 {
 				if p.allow(id) {

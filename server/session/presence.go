@@ -15,7 +15,7 @@ const (
 	returnsIn   = 2 * time.Minute
 )
 
-// origin says which boot of a machine, at which address, a session comes from.
+// origin is the boot id and address of a session.
 type origin struct {
 	boot, address string
 	at            time.Time
@@ -23,8 +23,7 @@ type origin struct {
 
 func (o origin) same(boot, address string) bool { return o.boot == boot && o.address == address }
 
-// Sessions returns the ids, sorted, of the machines that have a session with this member, and a number that grows with
-// every change of them.
+// Sessions returns the sorted ids of this member's connected machines, and a revision that increases when they change.
 func (h *Hub) Sessions() (revision uint64, machineIDs []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -47,7 +46,7 @@ func (h *Hub) session(machineID string) (*session, error) {
 	return nil, errs.New(errs.NotFound, "machine %s has no session with %s", machineID, h.cfg.Member)
 }
 
-// all returns the present sessions, sorted by machine.
+// all returns the current sessions, sorted by machine.
 func (h *Hub) all() []*session {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -58,8 +57,7 @@ func (h *Hub) all() []*session {
 	return sessions
 }
 
-// enter makes s the machine's session and ends the one before. It reports a clone, and then ends the one before as well
-// and lets nobody in.
+// enter makes s the machine's session and ends the previous one. If it detects a clone, neither session is kept.
 func (h *Hub) enter(s *session, now time.Time) (clone bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,17 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// restFactor is how many times as long as a pass the hub rests at least before the next: it bounds what a flood of
-// changes may cost to a sixth of a processor.
+// restFactor is the minimum ratio of rest to work. It limits a flood of changes to a sixth of a processor.
 const restFactor = 5
 
-// push keeps every session at its machine's newest desired state until ctx ends. Changes of the state are gathered, new
-// sessions are served at once.
+// push sends each session its newest desired state until ctx ends. Changes are batched, but new sessions are served immediately.
 func (h *Hub) push(ctx context.Context) {
 	rest := time.NewTimer(0)
 	defer rest.Stop()
 	changed := h.watch()
-	var due <-chan time.Time // The rest, once something has changed.
+	var due <-chan time.Time // Set to rest.C once something has changed.
 	for {
 		select {
 		case <-ctx.Done():
@@ -59,7 +57,7 @@ func (h *Hub) pass(all bool) {
 			s.end(errs.New(errs.Denied, "machine %s is not known any more", s.machine))
 			continue
 		}
-		if err := standing(m); err != nil {
+		if err := checkStanding(m); err != nil {
 			s.end(err)
 			continue
 		}

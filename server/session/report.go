@@ -18,25 +18,24 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Bounds of what is gathered of one machine before it is committed; more is dropped, and counted in the log.
+// Limits of one machine's uncommitted report. The excess is dropped, and its count is logged.
 const (
 	maxProofs = 4096
 	maxEvents = 64
 	// maxCommits is how many reports are committed at a time; they share log entries.
 	maxCommits = 64
-	// maxText bounds an event's text, in octets.
+	// maxText bounds an event's text, in bytes.
 	maxText = 1024
-	// maxFact bounds a text among the facts, in octets.
+	// maxFact bounds a text among the facts, in bytes.
 	maxFact = 255
-	// maxInterrupts bounds what an agent says that it would interrupt.
+	// maxInterrupts limits the pending interruptions in a report.
 	maxInterrupts = 16
 )
 
 // retryReports is how long to wait after reports could not be committed.
 const retryReports = time.Second
 
-// reports gathers what agents say until it is committed: the newest status of each machine and all that changed. It
-// holds at most one report for each session.
+// reports buffers agents' reports until they are committed, merged into one per session.
 type reports struct {
 	mu      sync.Mutex
 	pending map[string]*report
@@ -58,7 +57,7 @@ type report struct {
 type proofKey struct{ machine, assumption string }
 
 // add merges a report of an agent.
-func (r *reports) add(s *session, in *agentv1.Report, events *pace) {
+func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
 	fresh := &report{session: s, sequence: in.GetSequence(), status: statusOf(s, in), proofs: map[proofKey]*provisionrv1.Proof{}}
 	for _, p := range in.GetProofs() {
 		fresh.addProof(proofOf(p, fresh.status.GetDesiredHash()))
@@ -82,7 +81,7 @@ func (r *reports) add(s *session, in *agentv1.Report, events *pace) {
 	}
 	r.pending[s.machine] = fresh
 	r.mu.Unlock()
-	r.again()
+	r.signal()
 }
 
 // merge puts a newer report over an older one. Both are consumed.
@@ -118,8 +117,8 @@ func (r *report) addEvent(e *provisionrv1.Event) {
 	r.events = append(r.events, e)
 }
 
-// take takes the pending reports of machines within their pace; the others wait for more of theirs to be merged.
-func (r *reports) take(within *pace) (taken map[string]*report, left bool) {
+// take removes and returns the reports that the rate limit allows. The others stay pending.
+func (r *reports) take(within *rateLimit) (taken map[string]*report, left bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	taken = r.pending
@@ -133,8 +132,7 @@ func (r *reports) take(within *pace) (taken map[string]*report, left bool) {
 	return taken, len(r.pending) > 0
 }
 
-// putBack returns a report that could not be committed, below what came since. A session that ended takes its report
-// along: the agent says it again.
+// putBack requeues a report that failed to commit. It is dropped if a newer session has reported, because the agent resends it.
 func (r *reports) putBack(old *report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -165,23 +163,23 @@ func (h *Hub) commitReports(ctx context.Context) {
 		round, left := h.reports.take(h.reportLimit)
 		if !h.commitRound(ctx, round) {
 			wait = retryReports
-			h.reports.again()
+			h.reports.signal()
 		} else if left {
-			// The others need not wait with those that say too much.
-			time.AfterFunc(retryReports, h.reports.again)
+			// Retry the throttled reports later, without delaying the others.
+			time.AfterFunc(retryReports, h.reports.signal)
 		}
 	}
 }
 
-// again has the pending reports looked at.
-func (r *reports) again() {
+// signal wakes commitReports.
+func (r *reports) signal() {
 	select {
 	case r.wake <- struct{}{}:
 	default:
 	}
 }
 
-// commitRound commits reports side by side, so that they share log entries, and says whether all got through.
+// commitRound commits reports concurrently, so that they share log entries, and reports whether all succeeded.
 func (h *Hub) commitRound(ctx context.Context, round map[string]*report) (complete bool) {
 	var (
 		group  sync.WaitGroup
@@ -207,12 +205,11 @@ func (h *Hub) commitRound(ctx context.Context, round map[string]*report) (comple
 	return failed == nil
 }
 
-// commitReport commits and acknowledges one report. What the state refuses for good is acknowledged as well: it would be
-// refused again. It returns an error for what is worth another attempt.
+// commitReport commits and acknowledges one report. It returns only errors that are worth a retry; a permanent refusal is acknowledged too.
 func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	s := r.session
 	if present, err := h.session(s.machine); err != nil || present != s {
-		return nil // The agent reconnected and says it again.
+		return nil // The agent resends it in its next session.
 	}
 	c := &raftlogv1.ReportMachine{Id: s.machine, Agent: r.status, Events: r.events}
 	for _, p := range r.proofs {
@@ -269,7 +266,7 @@ func proofOf(p *agentv1.Proof, desiredHash string) *provisionrv1.Proof {
 	}
 }
 
-// factsOf maps facts, each within bounds.
+// factsOf converts and truncates facts.
 func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 	facts := &provisionrv1.Facts{
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
@@ -285,7 +282,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 	return facts
 }
 
-// eventOf makes an event of a change that a person should know of: an error, or a repair of what had been right.
+// eventOf returns the event for a failure, an audit difference or a drift repair, and nil for other changes.
 func eventOf(s *session, c *agentv1.ResourceChange) *provisionrv1.Event {
 	e := &provisionrv1.Event{Time: c.GetAt(), Machine: s.machine, Slot: s.slot}
 	switch {
@@ -294,7 +291,7 @@ func eventOf(s *session, c *agentv1.ResourceChange) *provisionrv1.Event {
 		e.Message = fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
 	case c.GetAudit():
 		e.Reason, e.Warning = "AuditDifference", true
-		e.Message = fmt.Sprintf("%s is not as it should be, and was left as it is: %s", c.GetResource(), c.GetDiff())
+		e.Message = fmt.Sprintf("%s differs from its desired state, and was left unchanged: %s", c.GetResource(), c.GetDiff())
 	case c.GetDrift():
 		e.Reason = "DriftRepaired"
 		e.Message = fmt.Sprintf("%s had drifted and was repaired: %s", c.GetResource(), c.GetDiff())

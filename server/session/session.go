@@ -34,7 +34,7 @@ type session struct {
 	takesTurns bool
 	// current is set once this server has everything that was committed before the session began.
 	current atomic.Bool
-	// last is when the agent was heard last, in nanoseconds since 1970.
+	// last is the time of the agent's latest message, in Unix nanoseconds.
 	last atomic.Int64
 	end  context.CancelCauseFunc
 	out  outbox
@@ -79,12 +79,12 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	}
 	m, err := h.admit(ctx, id, cert)
 	if err != nil {
-		h.refused(ctx, "session", id, err)
+		h.logRefusal(ctx, "session", id, err)
 		return nil, err
 	}
 	hello, err := receiveHello(stream)
 	if err != nil {
-		h.refused(ctx, "session", id, err)
+		h.logRefusal(ctx, "session", id, err)
 		return nil, err
 	}
 	s := &session{
@@ -146,7 +146,7 @@ func receiveHello(stream agentv1.AgentService_SessionServer) (*agentv1.Hello, er
 func (h *Hub) quarantine(ctx context.Context, s *session) error {
 	err := errs.New(errs.Denied, "another machine has the identity of %s (%s): both are quarantined", s.slot, s.machine).
 		WithHint("a machine was cloned: delete it; its pool replaces it")
-	h.refused(ctx, "session", s.machine, err)
+	h.logRefusal(ctx, "session", s.machine, err)
 	command := &raftlogv1.Quarantine{Id: s.machine, Reason: "cloned identity: a second machine, at " + s.address + ", connected with it"}
 	// Commit the quarantine even if the clone disconnects.
 	ctx = context.WithoutCancel(ctx)
@@ -189,9 +189,9 @@ func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentServi
 		case *agentv1.AgentMessage_VerifyDone:
 			s.verified(kind.VerifyDone.GetId())
 		case *agentv1.AgentMessage_Answer:
-			s.answered(kind.Answer)
+			s.deliverAnswer(kind.Answer)
 		case *agentv1.AgentMessage_Hello:
-			return errs.New(errs.Invalid, "hello comes once")
+			return errs.New(errs.Invalid, "a session may send only one hello")
 		}
 		// Unknown kinds come from newer agents and are ignored.
 	}

@@ -112,7 +112,7 @@ func TestReports(t *testing.T) {
 // TestReportsArePaced: a machine that reports and drifts without end is heard in the end, and fills no history.
 func TestReportsArePaced(t *testing.T) {
 	m := start(t, nil)
-	m.eventLimit, m.reportLimit = newPace(time.Hour, 3), newPace(100*time.Millisecond, 2)
+	m.eventLimit, m.reportLimit = newRateLimit(time.Hour, 3), newRateLimit(100*time.Millisecond, 2)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	for i := range uint64(20) {

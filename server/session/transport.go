@@ -15,8 +15,8 @@ import (
 
 // TransportConfig of the agents' port.
 type TransportConfig struct {
-	// TLS presents the member, asks for an optional agent's certificate, and admits one that ended less than
-	// [RenewGrace] ago; its protocols include h2. Required.
+	// TLS must present the member's certificate, offer h2, and accept an optional agent certificate up to [RenewGrace] after its expiry.
+	// Required.
 	TLS *tls.Config
 	// MaxHandshakes bounds the TLS handshakes in progress; further connections wait. Zero means 64.
 	MaxHandshakes int
@@ -26,8 +26,7 @@ type TransportConfig struct {
 	Keepalive time.Duration
 }
 
-// ServerOptions returns what a gRPC server for agents is made with: little memory for each idle stream, dead peers
-// noticed, handshakes bounded. Agents may probe every 10 s.
+// ServerOptions returns gRPC options that keep idle streams small, detect dead peers and limit handshakes. Agents may ping every 10 s.
 func ServerOptions(c TransportConfig) []grpc.ServerOption {
 	if c.MaxHandshakes <= 0 {
 		c.MaxHandshakes = 64
@@ -50,8 +49,7 @@ func ServerOptions(c TransportConfig) []grpc.ServerOption {
 	}
 }
 
-// admission bounds the TLS handshakes in progress: when all agents reconnect at once, they queue here and not in the
-// scheduler, and each that gets its turn is served in time.
+// admission limits concurrent TLS handshakes. When all agents reconnect at once, they queue here instead of all timing out together.
 type admission struct {
 	credentials.TransportCredentials
 	slots   chan struct{}
@@ -75,11 +73,11 @@ func (a *admission) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthIn
 	if err != nil {
 		return nil, nil, err
 	}
-	// gRPC lifts the deadline when the connection has said that it speaks HTTP/2.
+	// gRPC clears the deadline after the HTTP/2 preface.
 	return secured, info, conn.SetDeadline(time.Now().Add(a.timeout))
 }
 
-// Clone keeps the bound: gRPC clones credentials, the connections stay of one server.
+// Clone shares the limit with the original.
 func (a *admission) Clone() credentials.TransportCredentials {
 	return &admission{a.TransportCredentials.Clone(), a.slots, a.timeout}
 }

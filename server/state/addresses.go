@@ -7,13 +7,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Range is a network's parsed range. A network that is not managed may have none until its provider has said which.
+// Range is a network's parsed range. It is zero for an unmanaged network until the provider has reported it.
 type Range struct {
 	Prefix  netip.Prefix
 	Gateway netip.Addr
 }
 
-// RangeOf parses a network's range, or says what is wrong with it.
+// RangeOf parses and validates a network's range.
 func RangeOf(n *provisionrv1.Network) (Range, *errs.Error) {
 	name, spec := n.GetMetadata().GetName(), n.GetSpec()
 	if spec.GetCidr() == "" && !spec.GetManaged() && spec.GetProvider() != "" {
@@ -39,8 +39,7 @@ func RangeOf(n *provisionrv1.Network) (Range, *errs.Error) {
 	return r, nil
 }
 
-// Usable reports whether a machine may have the address: not the network's own, the broadcast or the gateway's. Every
-// address may be one of a range that is not known yet.
+// Usable reports whether addr is in range and is not the network, broadcast or gateway address. An unknown range accepts any address.
 func (r Range) Usable(addr netip.Addr) bool {
 	if !r.Prefix.IsValid() {
 		return addr.IsValid()
@@ -55,7 +54,7 @@ func (r Range) Usable(addr netip.Addr) bool {
 // MaxMachines bounds the machine records, gone ones included until they are forgotten.
 const MaxMachines = 100000
 
-// Full is the error where no more machines can be recorded, else nil.
+// Full returns an error if there are already [MaxMachines] records.
 func (s *Snapshot) Full() *errs.Error {
 	if s.MachineCount() < MaxMachines {
 		return nil
@@ -64,7 +63,7 @@ func (s *Snapshot) Full() *errs.Error {
 		WithHint("wait until machines that are gone are forgotten, which takes an hour")
 }
 
-// Room says with kind Exhausted or Invalid why a pool can have no further machine now; nil means that it can.
+// Room returns an error of kind Exhausted or Invalid if a pool cannot have another machine now.
 func (s *Snapshot) Room(p *provisionrv1.Pool) *errs.Error {
 	if err := s.Full(); err != nil {
 		return err
@@ -80,9 +79,8 @@ func (s *Snapshot) Room(p *provisionrv1.Pool) *errs.Error {
 // maxHoles bounds the search for a hole between claims.
 const maxHoles = 1 << 20
 
-// FreeAddress returns the address of a managed network that its next machine gets: the lowest that was never used, else the
-// one that has been free for longest, so that an address rests as long as possible between two machines. It has kind
-// Exhausted if there is none.
+// FreeAddress returns the next address of a managed network. To delay reuse, that is the lowest unused one, or else the one that has been
+// free the longest. It fails with kind Exhausted if there is none.
 func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs.Error) {
 	name := network.GetMetadata().GetName()
 	r, err := RangeOf(network)
@@ -106,7 +104,7 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 			return addr, nil
 		}
 	}
-	// A network that was not always managed may have holes below its highest claim: one is among so many addresses.
+	// A network that was not always managed may have holes below its highest claim. The number of claims bounds the search.
 	claims := 0
 	for range s.Claims(name) {
 		if claims++; claims >= maxHoles {
@@ -122,9 +120,8 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 		WithHint("make a larger network, or wait until machines that are going are gone")
 }
 
-// HolderElsewhere returns the machine that has an address in another routing domain, if there is one but the machine itself.
-// A provider may report an address outside the range of its network, which another network's machine has; yet an address has
-// one pointer.
+// HolderElsewhere returns another machine that has the address in another routing domain, or "". A provider may report an address outside
+// its network's range, but an address can have only one PTR record.
 func (s *Snapshot) HolderElsewhere(network, address, machine string) string {
 	domains := func(yield func(string) bool) {
 		for n := range s.Networks() {

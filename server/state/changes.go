@@ -13,44 +13,43 @@ import (
 const (
 	// MaxChanges is the maximum number of changed rows.
 	MaxChanges = 8192
-	// MaxChangeSize is how many octets the zones and pools among them have as they were before, in wire form.
+	// MaxChangeSize limits the encoded size of the previous zones and pools among them, in bytes.
 	MaxChangeSize = 4 << 20
 )
 
-// dnsTables are those that names and addresses are made of.
+// dnsTables are the tables that DNS records are derived from.
 const dnsTables = TablePools | TableMachines | TableSlots | TableClaims | TableZones | TableNetworks | TableMembers
 
-// Row is a row of a table that DNS records are made of, as it was before it was written or deleted. A row that was written
-// several times is there as often.
+// Row records one write or deletion in a table that DNS records are derived from.
 type Row struct {
 	Table Table
-	// Name is the metadata's; a claim's is NETWORK/ADDRESS.
+	// Name is the object's name, or NETWORK/ADDRESS for a claim.
 	Name string
-	// Before is nil for a new row, and for every machine, whose history would only keep memory. A zone's is a [ZoneRow].
+	// Before is the previous row, a [ZoneRow] for a zone. It is nil for a new row and, to save memory, for machines.
 	Before any
 }
 
-// changes remembers the newest rows that transactions with a change of names wrote, by publication.
+// changes is the log of recent rows that changed DNS, by publication.
 type changes struct {
 	mu sync.Mutex
-	// rows[i] was published by number[i], which ascend, and keeps sizes[i] octets. Size is their sum.
+	// rows[i] belongs to publication number[i], in ascending order, and retains sizes[i] bytes. size is their sum.
 	rows   []Row
 	number []uint64
 	sizes  []int
 	size   int
 	// since is the publication after which everything is remembered.
 	since uint64
-	// pending are committed and not published, of pendingSize octets; lost says that there were too many.
+	// pending holds committed rows that are not published yet. lost is set if they exceeded the limits.
 	pending     []Row
 	pendingSize int
 	lost        bool
 }
 
-// Publication counts the publications of the store that a snapshot is of, for [Store.Changes].
+// Publication returns the snapshot's sequence number, for [Store.Changes].
 func (s *Snapshot) Publication() uint64 { return s.publication }
 
-// Changes returns the rows behind the changes of names that were published after one snapshot's publication up to another
-// snapshot, oldest first. It reports false if it remembers only some of them, as after a restore.
+// Changes returns the rows that changed DNS after a publication and up to a snapshot, oldest first. It reports false if the history is
+// incomplete, as after a restore.
 func (s *Store) Changes(after uint64, until *Snapshot) ([]Row, bool) {
 	c := &s.names
 	c.mu.Lock()
@@ -74,7 +73,7 @@ func (c *changes) add(rows []Row) {
 	c.pending = append(c.pending, rows...)
 }
 
-// forget has the next publication be one that nothing before is known of.
+// forget discards the history at the next publication.
 func (c *changes) forget() { c.pending, c.pendingSize, c.lost = nil, 0, true }
 
 // size estimates the memory retained by rows that can be large: up to a thousand times the size of others.
@@ -88,7 +87,7 @@ func (r Row) size() int {
 	return 0
 }
 
-// publish moves what is pending behind a publication and drops the oldest rows, whole publications at a time.
+// publish assigns the pending rows to a publication, and drops the oldest publications beyond the limits.
 func (c *changes) publish(publication uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -32,7 +32,7 @@ func (s *Snapshot) Endpoints(network string) (api, agents []string) {
 // except localhost is assumed to be reachable.
 func Stranded(network string, seed *provisionrv1.Seed) *errs.Error {
 	for _, endpoints := range [][]string{seed.GetApiEndpoints(), seed.GetAgentEndpoints()} {
-		if slices.ContainsFunc(endpoints, abroad) {
+		if slices.ContainsFunc(endpoints, remotelyReachable) {
 			continue
 		}
 		return errs.New(errs.Invalid, "machines of network %s could never join: the servers would be %s to them, which is the machine itself",
@@ -42,8 +42,8 @@ func Stranded(network string, seed *provisionrv1.Seed) *errs.Error {
 	return nil
 }
 
-// abroad reports whether host:port may be reached from another host.
-func abroad(endpoint string) bool {
+// remotelyReachable reports whether host:port may be reached from another host.
+func remotelyReachable(endpoint string) bool {
 	host, _, err := net.SplitHostPort(endpoint)
 	if err != nil {
 		return false

@@ -10,12 +10,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// CheckAssumption is the assumption that a check is proven as.
+// CheckAssumption returns the assumption name under which a check's result is stored.
 func CheckAssumption(c *provisionrv1.Check) string { return "check." + c.GetName() }
 
-// ChecksOf returns the checks that a machine must pass to serve: those of the generation that was last proven on it. A newer
-// generation may bring checks together with what they ask for. They must hold before that generation is proven, and the machine
-// serves as before until then.
+// ChecksOf returns the checks that a machine must pass to serve: those of its last proven generation. A newer generation's checks may
+// depend on its other changes, so they only decide whether that generation is proven.
 func (s *Snapshot) ChecksOf(p *provisionrv1.Pool, m *provisionrv1.Machine) []*provisionrv1.Check {
 	if Served(m) {
 		p = s.PoolAt(p, m.GetStatus().GetProvenGeneration())

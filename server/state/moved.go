@@ -28,7 +28,7 @@ func Moved(before, after *provisionrv1.Provider) string {
 			return "spec." + kind + "." + f.name
 		}
 	}
-	// A simulated cloud is in memory: another begins empty.
+	// A simulated cloud lives in memory, so any change recreates it empty.
 	if b.GetSim() != nil && !proto.Equal(b, a) {
 		return "spec." + kind
 	}
@@ -44,8 +44,7 @@ func kindOf(p *provisionrv1.Provider) string {
 	return ""
 }
 
-// MachinesAt counts the machines of a provider that are not gone; from feature level 5 on without those that it was never
-// asked for, which wait until it can be.
+// MachinesAt counts a provider's machines that are not gone. From [LevelLostMachines] on, it omits those that were never launched.
 func MachinesAt(s *Snapshot, provider string) (n int) {
 	unasked := s.FeatureLevel() < LevelLostMachines
 	for m := range s.Machines() {

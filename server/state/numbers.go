@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Members returns how many machines a pool is to have for now, on the way to its size.
+// Members returns a pool's current target number of machines. It differs from the size during a stepwise resize.
 func Members(p *provisionrv1.Pool) uint32 {
 	if p.GetRollout() == nil {
 		return p.GetSpec().GetSize()
@@ -15,20 +15,20 @@ func Members(p *provisionrv1.Pool) uint32 {
 	return p.GetRollout().GetMembers()
 }
 
-// IsMember reports whether a pool is to have the machine of a number for now.
+// IsMember reports whether a machine number is among the pool's current [Members].
 func IsMember(p *provisionrv1.Pool, number uint32) bool {
 	return among(p.GetRollout(), number, Members(p))
 }
 
-// Stays reports whether a pool is to have the machine of a number once it has come to its size.
+// Stays reports whether a machine number is part of the pool at its final size.
 func Stays(p *provisionrv1.Pool, number uint32) bool {
 	return among(p.GetRollout(), number, p.GetSpec().GetSize())
 }
 
-// Numbers yields those of the machines that a pool is to have for now, the lowest first.
+// Numbers yields the machine numbers of the pool's current [Members], in ascending order.
 func Numbers(p *provisionrv1.Pool) iter.Seq[uint32] { return lowest(p.GetRollout(), Members(p)) }
 
-// FinalNumbers yields those of the machines that a pool is to have once it has come to its size, the lowest first.
+// FinalNumbers yields the machine numbers of the pool at its final size, in ascending order.
 func FinalNumbers(p *provisionrv1.Pool) iter.Seq[uint32] {
 	return lowest(p.GetRollout(), p.GetSpec().GetSize())
 }
@@ -65,8 +65,8 @@ func lowest(r *provisionrv1.Rollout, count uint32) iter.Seq[uint32] {
 	}
 }
 
-// Leave has numbers leave a pool of so many machines, the last of them first, and returns what its rollout is to say of that. Those
-// that it has already beyond its size go before them. At once says that the pool does not go there step by step.
+// Leave returns Rollout.Away and Rollout.Top for a pool that gives up the numbers in leaving, last one first. Numbers that are already
+// beyond its size go before them. atOnce is set if the resize is not stepwise.
 func Leave(p *provisionrv1.Pool, leaving []uint32, atOnce bool) (away []uint32, top uint32) {
 	r, size := p.GetRollout(), p.GetSpec().GetSize()
 	have := slices.Collect(lowest(r, max(size, Members(p))))

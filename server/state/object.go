@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// RowOf returns the row within an object, or nil where it holds none.
+// RowOf returns the row within an object, or nil if it holds none.
 func RowOf(o *provisionrv1.Object) any {
 	switch kind := o.GetKind().(type) {
 	case *provisionrv1.Object_Pool:
@@ -52,7 +52,7 @@ func RowOf(o *provisionrv1.Object) any {
 	return nil
 }
 
-// ObjectOf wraps a row as an object, or returns nil where no object can hold it.
+// ObjectOf wraps a row as an object, or returns nil if no object can hold it.
 func ObjectOf(row any) *provisionrv1.Object {
 	switch row := row.(type) {
 	case *provisionrv1.Pool:
@@ -103,8 +103,7 @@ const (
 	OwnerMember = "server"
 )
 
-// PoolNames yields the names that a pool has for itself in its zone: its own, its aliases, and those of its endpoints and
-// records. Those of its slots are the slots'.
+// PoolNames yields a pool's name and those of its aliases, endpoints and records. It omits its slots.
 func (s *Snapshot) PoolNames(p *provisionrv1.Pool) iter.Seq[NameOwner] {
 	zone, pool := s.ZoneName(p), p.GetMetadata().GetName()
 	names := slices.Concat([]string{pool}, p.GetSpec().GetAliases())
@@ -158,7 +157,7 @@ func MemberName(zone string, m *provisionrv1.Member) NameOwner {
 	return NameOwner{Zone: zone, Name: NameServer(m), Kind: OwnerMember, Owner: m.GetMetadata().GetName()}
 }
 
-// rebuildNames fills the name registry from the tables that it is derived from. Zones have their records' names by themselves.
+// rebuildNames derives the name registry from the other tables. Static records need no entries, because they are looked up in their zone.
 func (tx *Tx) rebuildNames() error {
 	claim := func(n NameOwner) error {
 		if held := tx.ClaimName(n); held != nil {
@@ -166,7 +165,6 @@ func (tx *Tx) rebuildNames() error {
 		}
 		return nil
 	}
-	// Nobody has a name yet but static records.
 	for z := range tx.Zones() {
 		for m := range tx.Members() {
 			if err := claim(MemberName(z.GetMetadata().GetName(), m)); err != nil {

@@ -9,9 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Outdated says why a machine cannot become what its pool wants, so that it must be replaced; it is empty where the agent
-// can converge to it. Settings left to the provider match every machine: a manifest that no longer names hardware or an image replaces
-// no machine.
+// Outdated returns why a machine must be replaced to match its pool, or "" if its agent can converge in place. Settings left to the
+// provider match every machine, so removing hardware or an image from a manifest replaces nothing.
 func Outdated(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	spec, made := p.GetSpec(), m.GetSpec()
 	switch {
@@ -35,7 +34,7 @@ func Outdated(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	return ""
 }
 
-// hasHardware reports whether a machine was made with all that is wanted. Further disks stay where they are.
+// hasHardware reports whether a machine has the wanted hardware. Extra disks are not a mismatch.
 func hasHardware(made, wanted *provisionrv1.Hardware) bool {
 	if cmp.Or(made.GetArchitecture(), "amd64") != cmp.Or(wanted.GetArchitecture(), "amd64") {
 		return false

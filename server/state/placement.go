@@ -6,7 +6,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Spreads reports whether the machines of a pool take the zones in turn. A placement group may be of one zone.
+// Spreads reports whether a pool's machines are spread across zones. That is off by default with a placement group, which may be zonal.
 func Spreads(p *provisionrv1.Placement) bool {
 	if p != nil && p.Spread != nil {
 		return p.GetSpread()
@@ -14,7 +14,7 @@ func Spreads(p *provisionrv1.Placement) bool {
 	return p.GetGroup() == ""
 }
 
-// PublicAddress returns the reserved address of the machine with an index of its pool, from 1; "" where it has none.
+// PublicAddress returns the reserved address for a machine index, counted from 1, or "".
 func PublicAddress(p *provisionrv1.Placement, index uint32) string {
 	if all := p.GetPublicAddresses(); index > 0 && int(index) <= len(all) {
 		return all[index-1]
@@ -22,8 +22,7 @@ func PublicAddress(p *provisionrv1.Placement, index uint32) string {
 	return ""
 }
 
-// InTurn returns choices in the order that the machine with an index of its pool, from 1, takes them in: those of one type begin with
-// the zone whose turn it is. The order of types stays.
+// InTurn orders choices for a machine index, counted from 1. It keeps the order of types and rotates the zones within each type.
 func InTurn(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice {
 	var zones []string
 	for _, c := range choices {

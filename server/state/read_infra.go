@@ -133,12 +133,11 @@ func ProviderName(p *provisionrv1.Pool) string {
 	return DefaultProvider
 }
 
-// ProviderDomain names, among the claims, where a provider's machines without a network have their addresses. No network has
-// such a name.
+// ProviderDomain returns the routing domain for a provider's machines without a network. It cannot collide with a network's name.
 func ProviderDomain(provider string) string { return "provider:" + provider }
 
-// NetworkOf returns the network of a pool's machines: the one it names, else its provider's network of the provider's
-// own name, else its provider's first by name, else nil.
+// NetworkOf returns the network that a pool names. The default is its provider's network of the same name, then the provider's first
+// network, then nil.
 func (s *Snapshot) NetworkOf(p *provisionrv1.Pool) *provisionrv1.Network {
 	if name := p.GetSpec().GetNetwork(); name != "" {
 		return s.Network(name)

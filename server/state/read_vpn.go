@@ -37,7 +37,7 @@ func (s *Snapshot) VpnMachines(vpn string) iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, "vpn", key(vpn))
 }
 
-// MachinesWithVpnKey yields the machines that say that a WireGuard key is theirs, gone ones included.
+// MachinesWithVpnKey yields the machines that reported a WireGuard key, including gone ones.
 func (s *Snapshot) MachinesWithVpnKey(publicKey string) iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, "vpn_key", key(publicKey))
 }

@@ -14,12 +14,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Records are static records as the store keeps those of a zone: packed, without pointers, because a cluster has many and
-// reads few. They never change. A nil Records has none.
+// Records holds a zone's static records. They are packed without pointers, because a cluster has many and reads few. Records is immutable,
+// and nil is empty.
 type Records struct {
-	// wire is a ZoneSpec with nothing but the records, in their order, in wire form.
+	// wire is an encoded ZoneSpec that holds only the records, in their original order.
 	wire []byte
-	// sorted are the places in wire at which they begin, in order of name.
+	// sorted holds the records' offsets in wire, sorted by name.
 	sorted []uint32
 }
 
@@ -30,7 +30,7 @@ const (
 	recordName, recordAddresses, recordCname = 1, 2, 3
 )
 
-// PackRecords packs records. Equal records give equal octets.
+// PackRecords packs records. Equal records give equal bytes.
 func PackRecords(records []*provisionrv1.StaticRecord) (*Records, error) {
 	if len(records) == 0 {
 		return nil, nil
@@ -57,7 +57,7 @@ func wireOf(records []*provisionrv1.StaticRecord) ([]byte, error) {
 	return wire, nil
 }
 
-// Len is how many there are.
+// Len returns the number of records.
 func (r *Records) Len() int {
 	if r == nil {
 		return 0
@@ -65,7 +65,7 @@ func (r *Records) Len() int {
 	return len(r.sorted)
 }
 
-// Size is how many octets they have in wire form.
+// Size returns the encoded size in bytes.
 func (r *Records) Size() int {
 	if r == nil {
 		return 0
@@ -73,7 +73,7 @@ func (r *Records) Size() int {
 	return len(r.wire)
 }
 
-// All yields them in the order in which they were packed, each decoded for the caller.
+// All yields a copy of each record, in the original order.
 func (r *Records) All() iter.Seq[*provisionrv1.StaticRecord] {
 	return func(yield func(*provisionrv1.StaticRecord) bool) {
 		for place := range r.places() {
@@ -98,7 +98,7 @@ func (r *Records) Has(name string) bool {
 	return ok
 }
 
-// Same reports whether they were packed from records like these.
+// Same reports whether r holds exactly these records.
 func (r *Records) Same(records []*provisionrv1.StaticRecord) bool {
 	if r.Len() != len(records) {
 		return false
@@ -110,7 +110,7 @@ func (r *Records) Same(records []*provisionrv1.StaticRecord) bool {
 	case r == nil || bytes.Equal(r.wire, wire):
 		return true
 	}
-	// Fields that this version does not know may be in another order, which is no difference.
+	// Equal records may encode unknown fields in a different order.
 	i := 0
 	for have := range r.All() {
 		if !proto.Equal(have, records[i]) {
@@ -121,7 +121,7 @@ func (r *Records) Same(records []*provisionrv1.StaticRecord) bool {
 	return true
 }
 
-// Changed yields the names whose records are others afterwards, in order.
+// Changed yields the names whose records differ in after, sorted.
 func (r *Records) Changed(after *Records) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if r == after {
@@ -159,8 +159,7 @@ func (r *Records) Changed(after *Records) iter.Seq[string] {
 	}
 }
 
-// Addresses yields the addresses of the records in their order, each with the place of its record for [Records.NameAt].
-// Aliases have none.
+// Addresses yields each address with its record's offset for [Records.NameAt]. It skips aliases.
 func (r *Records) Addresses() iter.Seq2[uint32, netip.Addr] {
 	return func(yield func(uint32, netip.Addr) bool) {
 		for place := range r.places() {
@@ -181,10 +180,10 @@ func (r *Records) Addresses() iter.Seq2[uint32, netip.Addr] {
 	}
 }
 
-// NameAt returns the name of the record at a place.
+// NameAt returns the name of the record at an offset.
 func (r *Records) NameAt(place uint32) string { return string(r.name(place)) }
 
-// places yields where the records begin.
+// places yields the records' offsets.
 func (r *Records) places() iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
 		for place := 0; r != nil && place < len(r.wire); {
@@ -197,7 +196,7 @@ func (r *Records) places() iter.Seq[uint32] {
 	}
 }
 
-// record returns the octets of the record at a place: a tag of one octet, the length and these.
+// record returns the encoded record at an offset, without its one-byte tag and its length.
 func (r *Records) record(place uint32) []byte {
 	record, _ := protowire.ConsumeBytes(r.wire[place+1:])
 	return record
@@ -207,12 +206,12 @@ func (r *Records) name(place uint32) []byte { return field(r.record(place), reco
 
 func (r *Records) decode(place uint32) *provisionrv1.StaticRecord {
 	record := &provisionrv1.StaticRecord{}
-	// These octets were made by this process, from such a message.
+	// PackRecords encoded it, so decoding cannot fail.
 	_ = proto.Unmarshal(r.record(place), record)
 	return record
 }
 
-// find returns the place of the first record of a name.
+// find returns the offset of the first record with a name.
 func (r *Records) find(name string) (uint32, bool) {
 	if r == nil {
 		return 0, false
@@ -233,7 +232,7 @@ func (r *Records) find(name string) (uint32, bool) {
 	return r.sorted[i], true
 }
 
-// field returns the octets of the first field of a number, or nil.
+// field returns the bytes of the first field of a number, or nil.
 func field(message []byte, number protowire.Number) []byte {
 	for n, value := range fields(message) {
 		if n == number {
@@ -243,7 +242,7 @@ func field(message []byte, number protowire.Number) []byte {
 	return nil
 }
 
-// fields yields the fields of a message that are octets.
+// fields yields the length-delimited fields of a message.
 func fields(message []byte) iter.Seq2[protowire.Number, []byte] {
 	return func(yield func(protowire.Number, []byte) bool) {
 		for len(message) > 0 {

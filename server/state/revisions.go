@@ -18,7 +18,7 @@ func (s *Snapshot) Revisions(pool string) iter.Seq[*provisionrv1.Revision] {
 	return scan[*provisionrv1.Revision](s, TableRevisions, idIndex, key(pool))
 }
 
-// LastProven returns the newest generation of a pool that was true on all its machines, beside one that does not count, or nil.
+// LastProven returns the newest revision that was proven on all machines, ignoring the generation beside, or nil.
 func (s *Snapshot) LastProven(pool string, beside uint64) *provisionrv1.Revision {
 	var last *provisionrv1.Revision
 	for r := range s.Revisions(pool) {
@@ -29,8 +29,7 @@ func (s *Snapshot) LastProven(pool string, beside uint64) *provisionrv1.Revision
 	return last
 }
 
-// Wanted returns the generation of its pool that a machine is to have: the settled one, or a newer one that it was given before
-// the others. Without a machine it is that of one that joins.
+// Wanted returns a machine's target generation: the settled one, or a newer one from an early wave. A nil machine stands for a new one.
 func Wanted(p *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	if p.GetRollout() == nil {
 		return p.GetMetadata().GetGeneration()
@@ -38,14 +37,13 @@ func Wanted(p *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	return max(p.GetRollout().GetSettled(), m.GetStatus().GetRelease())
 }
 
-// AtOnce says whether a person had a machine take its pool's present generation without waiting for a turn. It ends when that is
-// proven on it.
+// AtOnce reports whether a user allowed the machine to apply the current generation without a turn. That ends once it is proven there.
 func AtOnce(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	generation := p.GetMetadata().GetGeneration()
 	return generation != 0 && p.GetRollout().GetAtOnce() == generation && m.GetStatus().GetProvenGeneration() != generation
 }
 
-// PoolAt returns a pool as it was at a generation. One that is not kept, or is the present one, gives the pool itself.
+// PoolAt returns a pool as it was at a generation, or p itself if that generation is current or no longer stored.
 func (s *Snapshot) PoolAt(p *provisionrv1.Pool, generation uint64) *provisionrv1.Pool {
 	if generation == p.GetMetadata().GetGeneration() {
 		return p
@@ -61,7 +59,7 @@ func (s *Snapshot) PoolAt(p *provisionrv1.Pool, generation uint64) *provisionrv1
 	}
 }
 
-// PoolOf returns the pool of a machine as the machine is to know it, or nil.
+// PoolOf returns a machine's pool at the machine's target generation, or nil.
 func (s *Snapshot) PoolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 	p := s.Pool(m.GetSpec().GetPool())
 	if p == nil {

@@ -2,7 +2,7 @@ package state
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// MaxUnavailable is how many machines of a pool may be unready at once by our own doing.
+// MaxUnavailable returns how many machines of a pool the servers may take out of service at once.
 func MaxUnavailable(p *provisionrv1.Pool) int {
 	if s := p.GetSpec().GetSafety(); s != nil && s.MaxUnavailable != nil {
 		return int(s.GetMaxUnavailable())
@@ -29,5 +29,5 @@ func (s *Snapshot) Away(p *provisionrv1.Pool, beside string) int {
 	return away
 }
 
-// Served says that a machine was ready before: something may depend on it.
+// Served reports whether a machine has been ready, so that something may depend on it.
 func Served(m *provisionrv1.Machine) bool { return m.GetStatus().GetProvenGeneration() != 0 }

@@ -16,14 +16,13 @@ const (
 	PoolDeleting    = "deleting"
 )
 
-// PhaseName returns a phase as people read it, as booting.
+// PhaseName returns a phase's display name, such as "booting".
 func PhaseName(p provisionrv1.Phase) string {
 	return strings.ToLower(strings.TrimPrefix(p.String(), "PHASE_"))
 }
 
-// Proven says whether the present generation of its pool is true on a machine: it is ready, its agent had converged to all that
-// the generation asks of it, and every assumption was proven after that. The leader finds it so and records it; no other
-// meaning of a ready pool or a finished change exists. Below [LevelProven] there is only the agent's own word.
+// Proven reports whether a machine is ready, has converged to its pool's current generation, and has proven every assumption since. The
+// leader records this, and it alone defines a ready pool and a finished change. Below [LevelProven], the agent's report decides.
 func Proven(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	status, generation := m.GetStatus(), p.GetMetadata().GetGeneration()
 	if status.GetPhase() != provisionrv1.Phase_PHASE_READY {
@@ -60,12 +59,12 @@ func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 	}
 	status := &provisionrv1.PoolStatus{Machines: c.machines, Ready: c.ready, Behind: c.behind + c.next, Outlook: outlook(s, p)}
 	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
-		status.State, status.Message = PoolDeleting, fmt.Sprintf("%d machines still to go%s", c.machines, c.delay)
+		status.State, status.Message = PoolDeleting, fmt.Sprintf("%d machines left to delete%s", c.machines, c.delay)
 		return status
 	}
 	if c.free > 0 {
 		if err := s.Room(p); err != nil {
-			c.tell(fmt.Sprintf("%d cannot be made: %s", c.free, Sentence(err)))
+			c.noteDelay(fmt.Sprintf("%d cannot be created: %s", c.free, Sentence(err)))
 		}
 	}
 	size := p.GetSpec().GetSize()
@@ -112,10 +111,10 @@ func PoolStatus(s *Snapshot, p *provisionrv1.Pool) *provisionrv1.PoolStatus {
 // census counts the machines of a pool.
 type census struct {
 	heirs map[string]bool
-	// free slots have no machine; machines that are behind serve, and do not have the present generation yet; the next ones are not
-	// given it yet.
+	// free counts empty slots. behind counts ready machines that have yet to prove the current generation, and next those that have not
+	// received it.
 	machines, ready, behind, next, free uint32
-	// failing says what is wrong with the first machine that fails, delay what the first one that cannot go on waits for.
+	// failing describes the first failing machine, and delay the first blocked one.
 	failing, delay string
 }
 
@@ -125,10 +124,10 @@ func (c *census) count(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machin
 	if _, why, waits := strings.Cut(status.GetReason(), Waiting); waits &&
 		(status.GetPhase() <= provisionrv1.Phase_PHASE_BOOTING || status.GetPhase() == provisionrv1.Phase_PHASE_TERMINATING) {
 		why = Waiting + why
-		c.tell(slot + " is " + why)
+		c.noteDelay(slot + " is " + why)
 	}
 	if hint := s.DrainHint(m); hint != "" {
-		c.tell(hint)
+		c.noteDelay(hint)
 	}
 	if c.heirs[m.GetMetadata().GetName()] {
 		return
@@ -145,7 +144,7 @@ func (c *census) count(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machin
 		}
 		c.behind++
 		if agent := status.GetAgent(); !agent.GetConverged() && agent.GetMessage() != "" {
-			c.tell(slot + ": " + agent.GetMessage())
+			c.noteDelay(slot + ": " + agent.GetMessage())
 		}
 	case provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_FAILED:
 		if c.failing == "" {
@@ -154,14 +153,14 @@ func (c *census) count(s *Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machin
 	}
 }
 
-// tell records the first reason that the pool is delayed.
-func (c *census) tell(what string) {
+// noteDelay records the first reason that the pool is delayed.
+func (c *census) noteDelay(what string) {
 	if c.delay == "" {
 		c.delay = "; " + what
 	}
 }
 
-// Sentence returns an error and what can be done about it.
+// Sentence joins an error's message and hint.
 func Sentence(err *errs.Error) string {
 	if err.Hint == "" {
 		return err.Message

@@ -10,13 +10,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ZoneRow is a zone as the store keeps it: the object without its records, and these.
+// ZoneRow is a stored zone, with its records packed separately.
 type ZoneRow struct {
 	Zone    *provisionrv1.Zone
 	Records *Records
 }
 
-// GetMetadata returns the zone's.
+// GetMetadata returns the zone's metadata.
 func (r *ZoneRow) GetMetadata() *provisionrv1.Metadata {
 	if r == nil {
 		return nil
@@ -41,13 +41,13 @@ func (r *ZoneRow) whole() *provisionrv1.Zone {
 		return r.Zone
 	}
 	z := WithoutRecords(r.Zone)
-	// These octets were made by this process, from such a message.
+	// PackRecords encoded them, so decoding cannot fail.
 	_ = proto.UnmarshalOptions{Merge: true}.Unmarshal(r.Records.wire, z.Spec)
 	return z
 }
 
-// written returns a message that is written as the whole zone is, up to the order of fields: the records, as octets of fields
-// that it does not know. Nobody but an encoder may read it.
+// written returns a message that encodes like the whole zone, apart from field order. The records are attached as unknown fields, so it is
+// only good for encoding.
 func (r *ZoneRow) written() *provisionrv1.Zone {
 	if r.Records == nil {
 		return r.Zone
@@ -58,7 +58,7 @@ func (r *ZoneRow) written() *provisionrv1.Zone {
 	return z
 }
 
-// WithoutRecords returns a copy of a zone without records, which shares everything else with it but the specification itself.
+// WithoutRecords returns a shallow copy of a zone and its spec, without records.
 func WithoutRecords(z *provisionrv1.Zone) *provisionrv1.Zone {
 	out := ShallowCopy(z)
 	if z.GetSpec() != nil {
@@ -90,7 +90,7 @@ func (s *Snapshot) Zones() iter.Seq[*provisionrv1.Zone] {
 	return s.zonesAs(func(row *ZoneRow) *provisionrv1.Zone { return row.Zone })
 }
 
-// Records returns the static records of a zone by its object name; nil where it has none.
+// Records returns the static records of a zone by its object name; nil if it has none.
 func (s *Snapshot) Records(zone string) *Records {
 	if row := s.zoneRow(zone); row != nil {
 		return row.Records

@@ -131,7 +131,7 @@ func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 		s := x.Store.Read()
 		answers := parallel(a.ids(s), func(id string) *change.Answer {
 			answer, _ := x.ask(ctx, id, change.Patience(questions), ask) // A missing answer is judged below.
-			return &change.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Said: answer.GetExamination()}
+			return &change.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Result: answer.GetExamination()}
 		})
 		if len(answers) == 0 {
 			return "pool " + a.pool + " has no machines"

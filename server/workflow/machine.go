@@ -83,8 +83,8 @@ func gone(m *provisionrv1.Machine) bool {
 	return m == nil || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE
 }
 
-// current returns the machine's current step. In waves an implicit last step has the machine prove itself again, because proofs
-// from before a command say nothing about the time after it.
+// current returns the machine's current step. In waves, an implicit last step repeats the machine's proofs, because a command makes earlier
+// ones stale.
 func (p *machinePlanner) current() *provisionrv1.MachineStep {
 	if int(p.m.GetStep()) >= len(p.steps) {
 		return &provisionrv1.MachineStep{Wait: &provisionrv1.Wait{}, Timeout: durationpb.New(settleTimeout)}

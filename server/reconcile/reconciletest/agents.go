@@ -12,21 +12,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Bounds of what an agent looks at, as the real one's: all peers of a small pool, else its next ones.
+// Like a real agent, a simulated one checks all peers in a small pool, and only the next few in a large one.
 const (
 	allPeers  = 20
 	ringPeers = 4
 )
 
-// DesiredHash is the hash of the desired state of a world's machine: it changes with the pool's files, as far as their number
-// goes, and with who holds the machine's slot. No other change of the pool asks anything of an agent.
+// DesiredHash is the hash of a simulated machine's desired state. It depends only on the number of files and the slot's holder.
 func DesiredHash(s *state.Snapshot, id string) string {
 	m := s.Machine(id)
 	return fmt.Sprintf("f%d/%s", files(s, m), s.Slot(m.GetSpec().GetSlot()).GetHolder())
 }
 
-// files counts those that a machine is to have. Where members come and go by number there is another one for each, which one that
-// leaves keeps.
+// files counts a machine's desired files. With membersAtOnce there is one more per member, and a departing member keeps its count.
 func files(s *state.Snapshot, m *provisionrv1.Machine) int {
 	pool, members := s.PoolOf(m), 0
 	if pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
@@ -37,7 +35,7 @@ func files(s *state.Snapshot, m *provisionrv1.Machine) int {
 	return len(pool.GetSpec().GetFiles()) + members
 }
 
-// recorded is what exists where every provider does what it was asked.
+// recorded returns the instances that exist according to the machine records.
 func (w *World) recorded() []Instance {
 	var out []Instance
 	for m := range w.Read().Machines() {
@@ -84,7 +82,7 @@ func (w *World) Connect(id string, connected bool) {
 	w.changed = make(chan struct{})
 }
 
-// Break sets which slots' agents do nothing but boot, and lose their session.
+// Break selects the slots whose machines boot but never hold a session.
 func (w *World) Break(broken func(slot string) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -124,7 +122,7 @@ func (w *World) RunAgents(ctx context.Context) {
 	}
 }
 
-// agent does the next thing of one machine. What the state refuses is tried again.
+// agent performs one machine's next step. Refused commands are retried at the next tick.
 func (w *World) agent(id string) {
 	s := w.Read()
 	m := s.Machine(id)
@@ -161,7 +159,7 @@ type observation struct {
 	converged                   bool
 }
 
-// report commits what has changed of a machine and of what it sees.
+// report commits the changes in a machine's status and proofs.
 func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	boot := w.bootID(id)
@@ -207,7 +205,7 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	}
 }
 
-// peersOf returns the connected holders of other slots that a machine looks at.
+// peersOf returns the connected holders that a machine checks.
 func peersOf(s *state.Snapshot, m *provisionrv1.Machine) map[string]bool {
 	pool := s.Pool(m.GetSpec().GetPool())
 	size := pool.GetSpec().GetSize()

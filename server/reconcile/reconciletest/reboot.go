@@ -9,24 +9,24 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Reboots is how the machines of a world boot again.
+// Reboots configures simulated reboots.
 type Reboots struct {
-	// Required says why a machine must boot again, after so many boots beside the first; "" where it need not.
+	// Required returns why a machine needs a reboot after the given number of them, or "".
 	Required func(slot string, boots int) string
-	// Ignored says that a machine says yes to a reboot and does not do it. Nil means none.
+	// Ignored selects machines that accept a reboot but do not perform it. Nil means none.
 	Ignored func(slot string) bool
-	// Takes is how long a machine is away.
+	// Takes is the duration of a reboot.
 	Takes time.Duration
 }
 
-// SetReboots sets how machines boot again. Before, none must.
+// SetReboots configures reboots. By default none is required.
 func (w *World) SetReboots(r Reboots) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.reboots = r
 }
 
-// Boots returns how often a machine has booted beside the first time.
+// Boots returns how often a machine has rebooted.
 func (w *World) Boots(id string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -54,7 +54,7 @@ func (w *World) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.An
 	return &agentv1.Answer{}, nil
 }
 
-// Bounce boots a machine again.
+// Bounce reboots a machine.
 func (w *World) Bounce(id string) {
 	w.mu.Lock()
 	w.boots[id]++
@@ -63,14 +63,14 @@ func (w *World) Bounce(id string) {
 	w.Connect(id, false)
 }
 
-// away says that a machine boots again just now.
+// away reports whether a machine is rebooting.
 func (w *World) away(id string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return time.Now().Before(w.back[id])
 }
 
-// bootID is what a machine says of itself: the new one once it is there again.
+// bootID returns the boot id, which changes when a reboot completes.
 func (w *World) bootID(id string) string {
 	boots := w.Boots(id)
 	if w.away(id) {
@@ -79,7 +79,6 @@ func (w *World) bootID(id string) string {
 	return fmt.Sprintf("boot-%d", boots)
 }
 
-// rebootRequired is what the machine says of it.
 func (w *World) rebootRequired(id, slot string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,7 +24,7 @@ type Hook func(s *Server, point string)
 // Server is one process that leads from its start until it is killed or deposed.
 type Server struct {
 	world *World
-	// lost ends the leadership; dead is when nothing that the process does has an effect any more.
+	// lost ends with the leadership, and dead with the process.
 	lost, dead context.Context
 	depose     context.CancelFunc
 	kill       context.CancelFunc
@@ -83,11 +83,10 @@ func (w *World) Keep(ctx context.Context, hook Hook) {
 // provider has begun may still act.
 func (s *Server) Kill() { s.kill() }
 
-// Depose takes the leadership away. The process lives on: its calls in flight go on as far as their contexts let them,
-// but it commits nothing more.
+// Depose ends the leadership. Calls in flight continue as far as their contexts allow, but nothing more is committed.
 func (s *Server) Depose() { s.depose() }
 
-// Alive says that the server has been neither killed nor deposed.
+// Alive reports whether the server has been neither killed nor deposed.
 func (s *Server) Alive() bool { return s.lost.Err() == nil }
 
 // Done is closed when its loop has ended.
@@ -197,7 +196,7 @@ func (m mortal) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.Kep
 	return provider.KeptDisks(ctx, m.Provider, slot)
 }
 
-// DeleteKeptDisk is asked for by people alone.
+// DeleteKeptDisk fails, because only users may delete kept disks.
 func (m mortal) DeleteKeptDisk(context.Context, string) error {
 	return provider.Errorf(provider.Invalid, "the control loop deletes no disk that is kept")
 }

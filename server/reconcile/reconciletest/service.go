@@ -9,15 +9,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// service is what a machine of a world serves. It restarts when the number of the pool's files changes.
+// service is a simulated machine's service. It restarts when the number of the pool's files changes.
 type service struct {
 	files int
 	// back is when it serves again.
 	back time.Time
 }
 
-// serve has a machine's service run with so many files, unless the machine has to wait for its turn. It returns whether all is done,
-// and what waits.
+// serve restarts a service with the given number of files, unless it must wait for a turn. waits lists the pending interruptions.
 func (w *World) serve(id string, files int, wait bool) (converged bool, waits []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -35,8 +34,7 @@ func (w *World) serve(id string, files int, wait bool) (converged bool, waits []
 	return !time.Now().Before(s.back), nil
 }
 
-// Down returns the slots of a pool that served before and do not now because of what servers did: their service restarts, their machine
-// boots again, or is replaced. Those of broken machines are left out.
+// Down returns the slots that the servers have taken out of service for a restart, reboot or replacement. It ignores broken machines.
 func (w *World) Down(pool string) []string {
 	s := w.Read()
 	var down []string

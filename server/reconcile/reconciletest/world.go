@@ -31,9 +31,9 @@ const ClusterID = "c-test"
 // Instance is a machine as it really is, whatever its provider lists.
 type Instance struct {
 	MachineID, ProviderID string
-	// Slot that it was launched for; empty where the backend does not know.
+	// Slot that it was launched for; empty if the backend does not know.
 	Slot string
-	// Running says that its agent is at work.
+	// Running is set if its agent runs.
 	Running bool
 }
 
@@ -41,8 +41,7 @@ type Instance struct {
 type Config struct {
 	// Providers by the name of their Provider object. Required.
 	Providers map[string]provider.Provider
-	// Renew makes the providers of a server that starts, which remember nothing of the servers before. Default: all servers
-	// share Providers.
+	// Renew creates fresh providers for each server that starts. Default: all servers share Providers.
 	Renew func() map[string]provider.Provider
 	// Objects that the cluster begins with. Default: for every provider an object and a network of its name, 10.N.0.0/16
 	// with N from 88 on in the order of names, managed where the provider takes addresses. A zone named default, of the
@@ -55,7 +54,7 @@ type Config struct {
 	NoAgents bool
 	// Boot is how long a machine takes from its first appearance to its first sign of life. Default: none.
 	Boot time.Duration
-	// Restart is how long the services of machines are away when the pool's files change. Default: they do not notice.
+	// Restart is how long a service is down after the pool's files change. Default: 0.
 	Restart time.Duration
 	// Tick is how often agents do their next step. Default: 500ms.
 	Tick time.Duration
@@ -84,15 +83,14 @@ type World struct {
 	// reported is what each agent last saw when it had nothing to report.
 	reported map[string]observation
 	broken   func(slot string) bool
-	// boots counts those of each machine beside the first; back is when it is there again.
-	reboots Reboots
-	boots   map[string]int
-	back    map[string]time.Time
-	// services are what machines serve.
+	// boots counts each machine's reboots, and back is when the latest one ends.
+	reboots  Reboots
+	boots    map[string]int
+	back     map[string]time.Time
 	services map[string]service
 }
 
-// Run makes a bubble and a world in it, with its agents at work, and runs f there. The context ends with f.
+// Run calls f with a new world in a synctest bubble, and runs its agents. The context ends when f returns.
 func Run(t *testing.T, c Config, f func(ctx context.Context, w *World)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -261,13 +259,12 @@ func (w *World) Until(what string, condition func(*state.Snapshot) bool) time.Du
 	return time.Since(start)
 }
 
-// Ready says that the pool has so many ready machines and no others, neither in the state nor at the providers. It counts
-// all instances there are, so it is for worlds with one pool; see PoolReady.
+// Ready is [World.PoolReady], and also requires exactly n instances in total. Use it in worlds with one pool.
 func (w *World) Ready(pool string, n int) func(*state.Snapshot) bool {
 	return func(s *state.Snapshot) bool { return w.PoolReady(pool, n)(s) && len(w.Instances()) == n }
 }
 
-// PoolReady says that the pool has so many ready machines in the state, and no others but those that are gone.
+// PoolReady returns the condition that the pool has n ready machines and all others are gone.
 func (w *World) PoolReady(pool string, n int) func(*state.Snapshot) bool {
 	return func(s *state.Snapshot) bool {
 		ready := 0
@@ -284,7 +281,7 @@ func (w *World) PoolReady(pool string, n int) func(*state.Snapshot) bool {
 	}
 }
 
-// Empty says that the pool is gone from the state, and every instance from the providers.
+// Empty returns the condition that the pool and all instances are gone.
 func (w *World) Empty(pool string) func(*state.Snapshot) bool {
 	return func(s *state.Snapshot) bool { return s.Pool(pool) == nil && len(w.Instances()) == 0 }
 }

@@ -16,19 +16,18 @@ import (
 )
 
 const (
-	// maxSecrets and maxValues bound what one call for secrets asks for and gets, in numbers and octets: what is more is
-	// asked for in several calls.
+	// maxSecrets and maxValues limit the number of secrets in one call and their total size in bytes.
 	maxSecrets = 256
 	maxValues  = 3 << 20
-	// maxHostKeys bounds the keys that one machine has certified at a time, maxKey one of them in octets.
+	// maxHostKeys limits the host keys in one call, and maxKey the size of each in bytes.
 	maxHostKeys = 8
 	maxKey      = 16 << 10
 	// hostCertTTL is the lifetime of a host certificate. Renewal is requested halfway through.
 	hostCertTTL = 30 * 24 * time.Hour
 )
 
-// calling returns the record of the machine that calls, which may speak now.
-func (h *Hub) calling(ctx context.Context, call string) (*provisionrv1.Machine, error) {
+// authenticate authenticates and rate-limits a call, and returns the calling machine.
+func (h *Hub) authenticate(ctx context.Context, call string) (*provisionrv1.Machine, error) {
 	id, cert, err := h.identify(ctx)
 	if err != nil {
 		return nil, err
@@ -41,18 +40,18 @@ func (h *Hub) calling(ctx context.Context, call string) (*provisionrv1.Machine, 
 		err = errs.New(errs.Unauthenticated, "the certificate of machine %s has expired: renew it", id)
 	}
 	if err != nil {
-		h.refused(ctx, call, id, err)
+		h.logRefusal(ctx, call, id, err)
 		return nil, err
 	}
 	return m, nil
 }
 
-// Secrets answers the values that the machine's desired state refers to, and no others. They are neither logged nor kept.
+// Secrets returns secret values, but only those that the machine's desired state refers to. They are never logged or cached.
 func (h *Hub) Secrets(ctx context.Context, req *agentv1.SecretsRequest) (*agentv1.SecretsResponse, error) {
 	if h.cfg.Secrets == nil {
 		return nil, errs.New(errs.Unsupported, "this server keeps no secrets")
 	}
-	m, err := h.calling(ctx, "secrets")
+	m, err := h.authenticate(ctx, "secrets")
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +61,7 @@ func (h *Hub) Secrets(ctx context.Context, req *agentv1.SecretsRequest) (*agentv
 	id := m.GetMetadata().GetName()
 	values, err := h.secrets(h.cfg.State.Read(), id, req.GetSecrets())
 	if errs.Is(err, errs.Denied) || errs.Is(err, errs.Conflict) {
-		// This member may lag behind the one that the machine has its desired state from.
+		// This member may lag behind the one that sent the desired state.
 		syncCtx, cancel := context.WithTimeout(ctx, commitTimeout)
 		defer cancel()
 		if h.cfg.Consensus.Sync(syncCtx, provisionrv1.Consistency_CONSISTENCY_LEADER) == nil {
@@ -70,7 +69,7 @@ func (h *Hub) Secrets(ctx context.Context, req *agentv1.SecretsRequest) (*agentv
 		}
 	}
 	if err != nil {
-		h.refused(ctx, "secrets", id, err)
+		h.logRefusal(ctx, "secrets", id, err)
 		return nil, err
 	}
 	return &agentv1.SecretsResponse{Values: values}, nil
@@ -113,7 +112,7 @@ func (h *Hub) CertifyHost(ctx context.Context, req *agentv1.CertifyHostRequest) 
 	if h.cfg.HostSigner == nil {
 		return nil, errs.New(errs.Unsupported, "this server certifies no host keys")
 	}
-	m, err := h.calling(ctx, "certify host")
+	m, err := h.authenticate(ctx, "certify host")
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +121,7 @@ func (h *Hub) CertifyHost(ctx context.Context, req *agentv1.CertifyHostRequest) 
 	}
 	principals := principalsOf(h.cfg.State.Read(), m)
 	if len(principals) == 0 {
-		return nil, errs.New(errs.Conflict, "%s has another machine by now: its host keys are not certified", m.GetSpec().GetSlot())
+		return nil, errs.New(errs.Conflict, "%s now belongs to another machine: its host keys are not certified", m.GetSpec().GetSlot())
 	}
 	resp := &agentv1.CertifyHostResponse{RenewAt: timestamppb.New(time.Now().Add(hostCertTTL / 2))}
 	for _, line := range req.GetPublicKeys() {
@@ -131,7 +130,7 @@ func (h *Hub) CertifyHost(ctx context.Context, req *agentv1.CertifyHostRequest) 
 		}
 		certificate, err := h.cfg.HostSigner.SignHost([]byte(line), principals, hostCertTTL)
 		if err != nil {
-			h.refused(ctx, "certify host", m.GetMetadata().GetName(), err)
+			h.logRefusal(ctx, "certify host", m.GetMetadata().GetName(), err)
 			return nil, err
 		}
 		resp.Certificates = append(resp.Certificates, string(bytes.TrimSpace(certificate)))
@@ -139,8 +138,7 @@ func (h *Hub) CertifyHost(ctx context.Context, req *agentv1.CertifyHostRequest) 
 	return resp, nil
 }
 
-// principalsOf are the names that a machine's host certificate is good for: those of its slot, as long as it holds it or is to
-// take it over, and its addresses.
+// principalsOf returns the principals of a host certificate: the machine's addresses, and its slot's names if it is the holder or heir.
 func principalsOf(s *state.Snapshot, m *provisionrv1.Machine) []string {
 	var principals []string
 	slot, id := s.Slot(m.GetSpec().GetSlot()), m.GetMetadata().GetName()

@@ -11,20 +11,20 @@ import (
 )
 
 const (
-	// unansweredFor is how long a provider may be without a complete list before its machines say so.
+	// unansweredFor is how long listing may fail before the machines' status shows it.
 	unansweredFor = 2 * time.Minute
-	// maxWhy bounds what a reason has of a provider's error, in bytes.
+	// maxWhy limits a provider's error within a reason, in bytes.
 	maxWhy = 512
 )
 
-// Unanswered is since when, without a break, a provider has given no complete list, and the first error.
+// Unanswered holds the time and text of the first in a series of failed lists.
 type Unanswered struct {
 	Since time.Time
 	Why   string
 }
 
-// severed says why nothing can be done about a provider's machines for now, if that lasts.
-func (p *planner) severed(name string) string {
+// providerOutage describes a lasting outage of a provider, or returns "".
+func (p *planner) providerOutage(name string) string {
 	if p.Listings[name].Known {
 		return ""
 	}
@@ -42,22 +42,22 @@ func (p *planner) severed(name string) string {
 	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), why)
 }
 
-// cause is why a machine is in its phase, without what tell adds.
-func cause(m *provisionrv1.Machine) string {
-	why, _, _ := strings.Cut(m.GetStatus().GetReason(), told(m))
+// baseReason returns a machine's reason without the part that showProviderOutage adds.
+func baseReason(m *provisionrv1.Machine) string {
+	why, _, _ := strings.Cut(m.GetStatus().GetReason(), outagePrefix(m))
 	return why
 }
 
-func told(m *provisionrv1.Machine) string {
+func outagePrefix(m *provisionrv1.Machine) string {
 	return "; " + state.Waiting + "provider " + m.GetSpec().GetProvider() + " cannot be reached: "
 }
 
 // showProviderOutage shows in a machine's status why its provider does not answer, and reports whether the status changes.
 func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
 	name := m.GetSpec().GetProvider()
-	reason := cause(m)
-	if why := p.severed(name); why != "" {
-		reason += told(m) + why + fmt.Sprintf("; if it is gone for good, `provisionr provider lost %s` gives its machines up", name)
+	reason := baseReason(m)
+	if why := p.providerOutage(name); why != "" {
+		reason += outagePrefix(m) + why + fmt.Sprintf("; if it is gone for good, `provisionr provider lost %s` gives its machines up", name)
 	}
 	if reason == m.GetStatus().GetReason() {
 		return false
@@ -68,21 +68,20 @@ func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
 	return true
 }
 
-// postponed has a machine that is yet to be launched say what it waits for where its provider cannot be reached.
-func (p *planner) postponed(m *provisionrv1.Machine) {
+// showLaunchOutage shows a provider's outage in the status of a machine that is waiting to be launched.
+func (p *planner) showLaunchOutage(m *provisionrv1.Machine) {
 	name := m.GetSpec().GetProvider()
-	why := p.severed(name)
+	why := p.providerOutage(name)
 	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
-		why = fmt.Sprintf("provider %s runs on server %s, which is no longer a member: apply it with another owner, or have the pool use another provider", name, owner)
+		why = fmt.Sprintf("provider %s runs on server %s, which is no longer a member: apply it with another owner, or move the pool to another provider", name, owner)
 	}
 	if why != "" {
-		p.stay(m, why)
+		p.showWaiting(m, why)
 	}
 }
 
-// returning says that a machine whose record ended without its provider may be there still: the record is kept until the
-// provider has said that it is not.
-func (p *planner) returning(m *provisionrv1.Machine) bool {
+// mayStillExist reports whether a machine that was declared lost may still exist. Its record is kept until the provider confirms its absence.
+func (p *planner) mayStillExist(m *provisionrv1.Machine) bool {
 	name := m.GetSpec().GetProvider()
 	_, listed := p.Listings[name].Instances[m.GetMetadata().GetName()]
 	return m.GetStatus().GetLost() && p.Snapshot.Provider(name) != nil && (!p.Listings[name].Known || listed)

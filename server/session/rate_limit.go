@@ -5,18 +5,17 @@ import (
 	"time"
 )
 
-// What one machine may cause, on average and at once, however it is made to behave. What an agent does by itself stays far
-// below.
+// Rate limits for each machine. A well-behaved agent stays far below them.
 const (
 	callEvery, callBurst = time.Second, 64
-	// Reports wait and are merged, events above the pace are dropped, facts come with a later report.
+	// Above the limit, reports are merged, events are dropped, and facts wait for a later report.
 	reportEvery, reportBurst = time.Second / 2, 128
 	eventEvery, eventBurst   = time.Second, 256
 	factsEvery, factsBurst   = 30 * time.Second, 8
 )
 
-// pace lets each machine do something so often: a burst at once, then one in each interval.
-type pace struct {
+// rateLimit is a token bucket for each machine.
+type rateLimit struct {
 	every time.Duration
 	burst int
 
@@ -26,12 +25,12 @@ type pace struct {
 	prune int
 }
 
-func newPace(every time.Duration, burst int) *pace {
-	return &pace{every: every, burst: burst, until: map[string]time.Time{}, prune: 1024}
+func newRateLimit(every time.Duration, burst int) *rateLimit {
+	return &rateLimit{every: every, burst: burst, until: map[string]time.Time{}, prune: 1024}
 }
 
-// allow says whether the machine may do it now, which then counts.
-func (p *pace) allow(machineID string) bool {
+// allow takes one of the machine's tokens, and reports whether there was one.
+func (p *rateLimit) allow(machineID string) bool {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,16 +7,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// demand is what a provider's refusals depend on, as far as the state tells it.
+// demand is the part of the state that can affect whether a provider has capacity.
 type demand struct {
-	// wishes are the generations of the provider's object, its networks and its pools.
+	// wishes lists the generations of the provider, its networks and its pools.
 	wishes   string
 	machines int
 }
 
-// reconsider has every provider asked again at once for what it had no room for, where that may have changed: something else is
-// wanted of it, or one of its machines is gone. Else its refusals stand for as long as they are believed.
-func (t *term) reconsider(s *state.Snapshot, all map[string]population) {
+// retryRefusals retries a provider's capacity refusals immediately if the requirements have changed or one of its machines is gone. Otherwise
+// they stand until they expire.
+func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
 	demands := make(map[string]demand, len(t.accounts))
 	for name := range t.accounts {
 		demands[name] = demand{machines: all[name].machines}
@@ -38,14 +38,14 @@ func (t *term) reconsider(s *state.Snapshot, all map[string]population) {
 	}
 	for name, now := range demands {
 		if before, ok := t.demands[name]; ok && (before.wishes != now.wishes || now.machines < before.machines) {
-			t.hope(name)
+			t.forgetRefusals(name)
 		}
 	}
 	t.demands = demands
 }
 
-// hope forgets what a provider had no room for.
-func (t *term) hope(providerName string) {
+// forgetRefusals drops a provider's capacity refusals and the back-off that they caused.
+func (t *term) forgetRefusals(providerName string) {
 	t.market.reopen(providerName)
 	deleteIf(t.retries, func(key string) bool {
 		a := t.retries[key].action

@@ -41,7 +41,7 @@ func TestSeveredProvider(t *testing.T) {
 		"silent, told":   {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent" + told, nil},
 		"on its way out": {provisionrv1.Phase_PHASE_TERMINATING, "the pool was deleted", []string{"move m-web-1 to terminating: the pool was deleted" + told}},
 		"not launched": {provisionrv1.Phase_PHASE_PENDING, "recorded", []string{
-			"move m-web-1 to pending: waiting: provider local runs on server s3, which is no longer a member: apply it with another owner, or have the pool use another provider",
+			"move m-web-1 to pending: waiting: provider local runs on server s3, which is no longer a member: apply it with another owner, or move the pool to another provider",
 		}},
 	} {
 		if got := abandoned(tt.phase, why(tt.reason)).plan(t, now); !slices.Equal(got, tt.want) {
