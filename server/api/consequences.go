@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 
@@ -54,14 +55,10 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			line("converge", index)
 		}
 	}
-	indexes := make([]uint32, 0, len(have))
-	for index := range have {
-		if !state.Stays(then, index) {
-			indexes = append(indexes, index)
+	for _, index := range slices.Sorted(maps.Keys(have)) {
+		if state.Stays(then, index) {
+			continue
 		}
-	}
-	slices.Sort(indexes)
-	for _, index := range indexes {
 		line("delete", index)
 		lost.add("machine %s-%d is deleted, with %s", name, index, disksOf(have[index]))
 		deleted++
@@ -139,8 +136,7 @@ func disksOf(m *provisionrv1.Machine) string {
 
 // withSize returns a shallow copy of the spec with another size.
 func withSize(s *provisionrv1.PoolSpec, size uint32) *provisionrv1.PoolSpec {
-	out := &provisionrv1.PoolSpec{}
-	state.ShareFields(out, s)
+	out := state.ShallowCopy(s)
 	out.Size = size
 	return out
 }

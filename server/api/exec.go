@@ -96,8 +96,6 @@ func (s *sender[T]) send(r *T) error {
 	return err
 }
 
-func cutPool(selector string) (name string, ok bool) { return strings.CutPrefix(selector, "pool/") }
-
 // validHead returns the first bytes of a text, as UTF-8.
 func validHead(s string, most int) string {
 	return strings.ToValidUTF8(s[:min(len(s), most)], "\uFFFD")

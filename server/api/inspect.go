@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -51,9 +50,6 @@ func (s *poolService) MeasureClocks(ctx context.Context, req *provisionrv1.Measu
 		return nil, notFound("pool", req.Pool)
 	}
 	machines := livingOf(snapshot, req.Pool)
-	slices.SortFunc(machines, func(a, b *provisionrv1.Machine) int {
-		return cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex())
-	})
 	machines = machines[:min(len(machines), maxClocks)]
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -78,7 +79,7 @@ func (s *machineService) GetConsole(ctx context.Context, req *provisionrv1.GetCo
 
 // selectMachines returns the machines that a selector names: a machine, pool/NAME or all.
 func selectMachines(snapshot *state.Snapshot, selector string) ([]*provisionrv1.Machine, error) {
-	pool, isPool := cutPool(selector)
+	pool, isPool := strings.CutPrefix(selector, "pool/")
 	switch {
 	case selector == "all":
 		var machines []*provisionrv1.Machine

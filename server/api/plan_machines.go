@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -112,11 +111,7 @@ func targets(after *state.Snapshot, pool *provisionrv1.Pool) []target {
 	name := pool.GetMetadata().GetName()
 	var out []target
 	have := map[uint32]bool{}
-	machines := slices.Collect(after.MachinesOf(name))
-	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
-		return cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex())
-	})
-	for _, m := range machines {
+	for m := range after.MachinesOf(name) {
 		p := &provisionrv1.MachinePlan{Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName()}
 		switch m.GetStatus().GetPhase() {
 		case provisionrv1.Phase_PHASE_GONE:

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -10,7 +11,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/auth"
 )
 
 // rebootAsk limits the wait for the agent to accept a reboot.
@@ -35,10 +35,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	if err := s.MayReboot(s.State.Read(), m); err != nil {
 		return nil, err
 	}
-	reason := req.Reason
-	if reason == "" {
-		reason = "asked for by " + auth.CallerOf(ctx).GetName()
-	}
+	reason := cmp.Or(req.Reason, recordedReason(ctx, ""))
 	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), s.RebootTimeout
 	drains := len(policy.GetBeforeLeaving()) > 0
 	if drains {

@@ -80,11 +80,11 @@ func noChangeResponse(snapshot *state.Snapshot, format string, args ...any) (*pr
 
 // recordedReason returns the reason to record for a request, naming the caller if none was given.
 func recordedReason(ctx context.Context, reason string) string {
-	if name := auth.CallerOf(ctx).GetName(); reason == "" {
-		return "asked for by " + name
-	} else {
-		return reason + ", says " + name
+	by := "asked for by " + auth.CallerOf(ctx).GetName()
+	if reason == "" {
+		return by
 	}
+	return reason + " (" + by + ")"
 }
 
 func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.PauseRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {

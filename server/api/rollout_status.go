@@ -216,7 +216,7 @@ func (e *explainer) explain() {
 		e.is(rolloutWaiting, e.plan.Waits, nil)
 		e.Next = "the rollout continues automatically"
 		if !e.plan.Wake.IsZero() {
-			e.Next += " at " + e.plan.Wake.UTC().Format("2006-01-02 15:04:05 MST")
+			e.Next += " at " + state.Moment(e.plan.Wake)
 		}
 	default:
 		e.is(rolloutProgressing, fmt.Sprintf("%d of %d machines have generation %d", e.Done, e.Size, e.Generation), nil)

@@ -192,7 +192,7 @@ func TestSteerRollout(t *testing.T) {
 	answer("paused already: asked for by operator", false)(api.PauseRollout(ctx, pause))
 	answer("paused individually: zk", true)(api.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Reason: "an audit"}))
 	answer("the cluster-wide pause still applies", true)(api.ResumeRollout(ctx, resume))
-	answer("they were paused: an audit, says operator", true)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
+	answer("they were paused: an audit (asked for by operator)", true)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
 	answer("there is nothing to resume", false)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
 	answer("0 of 3 machines have it, and the rest stay unchanged", true)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
 	answer("is already halted", false)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
@@ -282,8 +282,8 @@ func TestReplaceMachine(t *testing.T) {
 			t.Errorf("%v, %q; want %q", got, now, want)
 		}
 	}
-	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Reason: "a bad disk"}, true, "a bad disk, says operator")
-	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2"}, false, "a bad disk, says operator")
+	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Reason: "a bad disk"}, true, "a bad disk (asked for by operator)")
+	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2"}, false, "a bad disk (asked for by operator)")
 	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, true, "")
 	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, false, "")
 }

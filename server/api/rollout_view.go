@@ -1,7 +1,6 @@
 package api
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -39,7 +38,6 @@ func rolloutInput(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time)
 		}
 		out.Slots = append(out.Slots, s)
 	}
-	slices.SortFunc(out.Slots, func(a, b change.Slot) int { return int(a.Index) - int(b.Index) })
 	return out
 }
 

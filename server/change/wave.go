@@ -1,6 +1,7 @@
 package change
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -73,15 +74,8 @@ func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time
 // windowOn returns the window that opens day days after now, or zero times if none does.
 func windowOn(w *provisionrv1.Window, now time.Time, day int) (from, to time.Time) {
 	date := now.AddDate(0, 0, day)
-	if len(w.GetDays()) > 0 {
-		name := strings.ToLower(date.Weekday().String()[:3])
-		listed := false
-		for _, d := range w.GetDays() {
-			listed = listed || d == name
-		}
-		if !listed {
-			return time.Time{}, time.Time{}
-		}
+	if days := w.GetDays(); len(days) > 0 && !slices.Contains(days, strings.ToLower(date.Weekday().String()[:3])) {
+		return time.Time{}, time.Time{}
 	}
 	at := func(clock string, days int) time.Time {
 		t, err := time.Parse("15:04", clock)

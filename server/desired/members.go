@@ -125,9 +125,6 @@ func (v *view) dnsServers(network string) []string {
 }
 
 func hostOf(address string) string {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return ""
-	}
+	host, _, _ := net.SplitHostPort(address) // It is empty on error.
 	return host
 }

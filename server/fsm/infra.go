@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"iter"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -95,7 +96,7 @@ const maxDomain = 253 - 1 - maxName
 func checkDomain(domain string) *errs.Error {
 	bad := errs.New(errs.Invalid, "%q is not a domain", clip(domain, 256)).WithHint("a domain is a list of labels separated by dots, such as provisionr.internal")
 	labels := 0
-	for label := range splitDomain(domain) {
+	for label := range strings.SplitSeq(domain, ".") {
 		if labels++; !validName(label) {
 			return bad
 		}
@@ -104,20 +105,6 @@ func checkDomain(domain string) *errs.Error {
 		return bad
 	}
 	return nil
-}
-
-func splitDomain(domain string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		start := 0
-		for i := 0; i <= len(domain); i++ {
-			if i == len(domain) || domain[i] == '.' {
-				if !yield(domain[start:i]) {
-					return
-				}
-				start = i + 1
-			}
-		}
-	}
 }
 
 // poolOf returns the name of the first pool for which uses is true, or "".

@@ -31,7 +31,7 @@ func validRecordName(s string) bool {
 	if len(s) > maxFullName {
 		return false
 	}
-	for label := range splitDomain(s) {
+	for label := range strings.SplitSeq(s, ".") {
 		if len(label) == 0 || len(label) > maxName || label[0] == '-' || label[len(label)-1] == '-' || !validName(strings.ReplaceAll(label, "_", "x")) {
 			return false
 		}

@@ -175,11 +175,6 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 	a.event("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, "", m)
 }
 
-// ownNetwork returns the routing domain of a machine without a network. Its address is unique within its provider.
-func ownNetwork(m *provisionrv1.Machine) string {
-	return state.ProviderDomain(m.GetSpec().GetProvider())
-}
-
 // setAddresses records the addresses that the provider gave a machine. Empty arguments change nothing.
 func (a *applier) setAddresses(m *provisionrv1.Machine, address, address6 string) *errs.Error {
 	if address != "" {
@@ -237,7 +232,7 @@ func (a *applier) setAddress(m *provisionrv1.Machine, address string) *errs.Erro
 func (a *applier) exchangeAddress(m *provisionrv1.Machine, before string, addr netip.Addr) (string, *errs.Error) {
 	id, domain := m.GetMetadata().GetName(), m.GetSpec().GetNetwork()
 	if domain == "" {
-		domain = ownNetwork(m)
+		domain = state.ProviderDomain(m.GetSpec().GetProvider())
 	}
 	if before != "" {
 		a.releaseAddress(a.Claim(domain, before), id)

@@ -120,7 +120,7 @@ func checkInvariants(t *rapid.T, s *state.Snapshot) {
 		}
 		network := m.GetSpec().GetNetwork()
 		if network == "" {
-			network = ownNetwork(m)
+			network = state.ProviderDomain(m.GetSpec().GetProvider())
 		}
 		claims := 0
 		for range s.ClaimsOf(id) {

@@ -94,27 +94,24 @@ func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err er
 		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
 		return result{err: c.propose(ctx, phaseCommand(set))}
 	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
-		c.wait(ctx, m, err)
-		return result{err: err, event: c.delayed(m, err)}
+		c.waitFor(ctx, m, describeError(err))
+		return result{err: err, event: launchDelayed(m, describeError(err))}
 	}
 	return result{err: err}
 }
 
-// delayed returns the event for a launch that has to wait.
-func (c caller) delayed(m *provisionrv1.Machine, err error) *provisionrv1.Event {
+func launchDelayed(m *provisionrv1.Machine, why string) *provisionrv1.Event {
 	return &provisionrv1.Event{
 		Reason: "LaunchDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: m.GetMetadata().GetName(),
-		Slot: m.GetSpec().GetSlot(), Message: kindName(err) + ": " + err.Error(),
+		Slot: m.GetSpec().GetSlot(), Message: why,
 	}
 }
 
 func kindName(err error) string { return strings.ReplaceAll(string(provider.KindOf(err)), "_", " ") }
 
-// wait shows in the machine's status why it is waiting. This is best effort.
-func (c caller) wait(ctx context.Context, m *provisionrv1.Machine, err error) {
-	c.waitFor(ctx, m, kindName(err)+": "+err.Error())
-}
+func describeError(err error) string { return kindName(err) + ": " + err.Error() }
 
+// waitFor shows in the machine's status why it is waiting. This is best effort.
 func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what string) {
 	why := state.Waiting + what
 	now := c.Store.Read().Machine(m.GetMetadata().GetName()).GetStatus()

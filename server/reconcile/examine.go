@@ -79,8 +79,8 @@ func (c caller) undo(ctx context.Context, a Action) error {
 	if err != nil {
 		return err
 	}
-	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: &provisionrv1.Event{
+	return c.propose(ctx, eventCommand(&provisionrv1.Event{
 		Reason: "RolloutUndone", Warning: true, Pool: a.Pool,
 		Message: "the pool was reverted to its last proven generation: " + a.Reason,
-	}}}})
+	}))
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -94,7 +95,7 @@ func (c caller) command(a Action) (*raftlogv1.Command, error) {
 	case Notice:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordNotice{RecordNotice: &raftlogv1.RecordNotice{Id: a.Machine, Notice: a.Notice}}}, nil
 	case Move, Fail, Identify:
-		return &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: a.Phase}}, nil
+		return phaseCommand(a.Phase), nil
 	case Release:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{
 			Pool: a.Pool, Generation: a.Generation, Machines: a.Machines,
@@ -112,7 +113,7 @@ func (c caller) command(a Action) (*raftlogv1.Command, error) {
 	case Forget:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: a.Machine}}}, nil
 	case Say:
-		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: a.Event}}}, nil
+		return eventCommand(a.Event), nil
 	}
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
 }
@@ -156,7 +157,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	if err == nil {
 		c.Hook("launch.before")
 		end := c.TraceLaunch(ctx, m)
-		instance, err = p.Launch(ctx, provider.LaunchRequest{Request: clone(m.GetStatus().GetLaunch()), UserData: data})
+		instance, err = p.Launch(ctx, provider.LaunchRequest{Request: proto.CloneOf(m.GetStatus().GetLaunch()), UserData: data})
 		end(err)
 		c.Hook("launch.called")
 	}
@@ -188,7 +189,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 
 // launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
 func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
-	r := result{err: err, event: c.delayed(m, err)}
+	r := result{err: err, event: launchDelayed(m, describeError(err))}
 	switch provider.KindOf(err) {
 	case provider.Invalid:
 		set := setPhase(m, failed, "the provider rejected the launch: "+err.Error(), time.Time{})
@@ -200,7 +201,7 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
 		return result{err: err, refused: true}
 	case provider.Unauthorized, provider.Held:
-		c.wait(context.WithoutCancel(ctx), m, err)
+		c.waitFor(context.WithoutCancel(ctx), m, describeError(err))
 	}
 	return r
 }
@@ -209,13 +210,15 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	switch errs.KindOf(err) {
 	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
-		c.waitFor(ctx, m, "the instance was created but cannot be recorded: "+err.Error())
-		return result{err: err, event: &provisionrv1.Event{
-			Reason: "LaunchDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: m.GetMetadata().GetName(),
-			Slot: m.GetSpec().GetSlot(), Message: "the instance was created but cannot be recorded: " + err.Error(),
-		}}
+		why := "the instance was created but cannot be recorded: " + err.Error()
+		c.waitFor(ctx, m, why)
+		return result{err: err, event: launchDelayed(m, why)}
 	}
 	return result{err: err}
+}
+
+func eventCommand(e *provisionrv1.Event) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}}
 }
 
 func phaseCommand(set *raftlogv1.SetPhase) *raftlogv1.Command {
@@ -241,10 +244,8 @@ func (c caller) terminate(ctx context.Context, a Action) error {
 		return nil
 	}
 	if err == nil && a.Op == Reap {
-		return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-			Event: &provisionrv1.Event{Reason: "OrphanReaped", Machine: a.Machine, Warning: true,
-				Message: "terminated at provider " + a.Provider + " an instance that had no machine record"},
-		}}})
+		return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "OrphanReaped", Machine: a.Machine, Warning: true,
+			Message: "terminated at provider " + a.Provider + " an instance that had no machine record"}))
 	}
 	return err
 }
@@ -267,10 +268,8 @@ func (c caller) prune(ctx context.Context, a Action) error {
 	if err != nil {
 		return err
 	}
-	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: "DuplicatePruned", Machine: a.Machine, Pool: m.GetSpec().GetPool(), Slot: m.GetSpec().GetSlot(), Warning: true,
-			Message: "the provider created duplicate instances: only " + a.ProviderID + " is left"},
-	}}})
+	return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "DuplicatePruned", Machine: a.Machine, Pool: m.GetSpec().GetPool(), Slot: m.GetSpec().GetSlot(), Warning: true,
+		Message: "the provider created duplicate instances: only " + a.ProviderID + " is left"}))
 }
 
 // console returns the end of the machine's console; an error becomes part of the evidence.

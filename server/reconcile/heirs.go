@@ -11,10 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-const (
-	// noticeAhead is how long before its announced end a machine gets an heir.
-	noticeAhead = 10 * time.Minute
-)
+// noticeAhead is how long before its announced end a machine gets an heir.
+const noticeAhead = 10 * time.Minute
 
 // nameProofs are the assumptions that an heir cannot prove until it holds the slot's name.
 var nameProofs = []string{"dns.forward", "dns.reverse"}

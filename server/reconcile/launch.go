@@ -27,9 +27,9 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 	request := &provisionrv1.LaunchRequest{
 		MachineId: m.GetMetadata().GetName(), ClusterId: s.Cluster().GetId(), ClusterName: s.Cluster().GetName(),
 		Attempt: m.GetStatus().GetAttempt() + 1, Pool: spec.GetPool(), Slot: spec.GetSlot(), Fqdn: spec.GetFqdn(),
-		Os: clone(spec.GetOs()), Hardware: clone(spec.GetHardware()), Network: spec.GetNetwork(),
-		Address: m.GetStatus().GetAddress(), Seed: clone(seed), Choice: clone(choice), Image: clone(spec.GetImage()),
-		Placement: clone(spec.GetPlacement()), Spot: clone(spec.GetSpot()),
+		Os: proto.CloneOf(spec.GetOs()), Hardware: proto.CloneOf(spec.GetHardware()), Network: spec.GetNetwork(),
+		Address: m.GetStatus().GetAddress(), Seed: proto.CloneOf(seed), Choice: proto.CloneOf(choice), Image: proto.CloneOf(spec.GetImage()),
+		Placement: proto.CloneOf(spec.GetPlacement()), Spot: proto.CloneOf(spec.GetSpot()),
 		KeptDisks: state.KeptDisks(spec.GetHardware()), PublicAddress: state.PublicAddress(spec.GetPlacement(), spec.GetIndex()),
 	}
 	if request.Placement != nil {
@@ -66,8 +66,6 @@ func labelsOf(s *state.Snapshot, providerName string, of *provisionrv1.Metadata)
 	maps.Copy(labels, of.GetLabels())
 	return labels
 }
-
-func clone[T proto.Message](m T) T { return proto.CloneOf(m) }
 
 // userData renders the user-data of a committed request. Every member renders the same bytes.
 func userData(request *provisionrv1.LaunchRequest, tokens Tokens, limit int) ([]byte, error) {

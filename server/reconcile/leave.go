@@ -13,7 +13,6 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -128,7 +127,7 @@ func (c caller) leave(ctx context.Context, a Action) result {
 	if ctx.Err() != nil { // The next leader collects the result.
 		return result{err: ctx.Err()}
 	}
-	return result{err: c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: event}}})}
+	return result{err: c.propose(ctx, eventCommand(event))}
 }
 
 // runBeforeLeaving returns why the command failed, or "". It runs as a task of the agent, so a broken session or a new leader neither

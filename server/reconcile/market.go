@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -62,7 +63,7 @@ func (k *market) offer(ctx context.Context, p provider.Provider, from *provision
 		q = &quote{from: account, wish: wish, done: make(chan struct{})}
 		k.offers[wish.GetPool()] = q
 		k.mu.Unlock()
-		q.offer, q.err = p.Resolve(ctx, clone(wish))
+		q.offer, q.err = p.Resolve(ctx, proto.CloneOf(wish))
 		if q.err == nil && len(q.offer.GetChoices()) == 0 {
 			q.err = provider.Errorf(provider.NoCapacity, "the provider offers nothing")
 		}
@@ -81,7 +82,7 @@ func (k *market) offer(ctx context.Context, p provider.Provider, from *provision
 
 // answers reports whether the quote is still valid for the wish, ignoring the number of machines.
 func (q *quote) answers(wish *provisionrv1.Wish) bool {
-	asked := clone(wish)
+	asked := proto.CloneOf(wish)
 	asked.Count = q.wish.GetCount()
 	if !proto.Equal(asked, q.wish) {
 		return false
@@ -165,13 +166,7 @@ func coolKey(providerName string, c *provisionrv1.Choice) string {
 
 // choiceName describes a choice in messages.
 func choiceName(c *provisionrv1.Choice) string {
-	name := c.GetTypeName()
-	if name == "" {
-		name = c.GetType()
-	}
-	if name == "" {
-		name = "machines"
-	}
+	name := cmp.Or(c.GetTypeName(), c.GetType(), "machines")
 	if c.GetZone() != "" {
 		name += " in " + c.GetZone()
 	}

@@ -51,7 +51,7 @@ func (c caller) ensure(ctx context.Context, a Action) result {
 // withUserValues returns a copy of a network for its provider to complete. NTP servers, DNS servers and proxy are reset to the user's values,
 // so that the provider supplies its own again.
 func withUserValues(n *provisionrv1.Network) *provisionrv1.Network {
-	n = clone(n)
+	n = proto.CloneOf(n)
 	if wrote := n.GetWritten(); wrote != nil {
 		n.Spec.NtpServers, n.Spec.DnsServers = slices.Clone(wrote.GetNtpServers()), slices.Clone(wrote.GetDnsServers())
 		n.Spec.HttpProxy = wrote.GetHttpProxy()
@@ -61,8 +61,8 @@ func withUserValues(n *provisionrv1.Network) *provisionrv1.Network {
 
 // withProviderSpec returns the network with the spec that its provider completed. The user's NTP servers, DNS servers and proxy take precedence.
 func withProviderSpec(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *provisionrv1.Network {
-	n = clone(n)
-	n.Spec = clone(spec)
+	n = proto.CloneOf(n)
+	n.Spec = proto.CloneOf(spec)
 	wrote := n.GetWritten()
 	if len(wrote.GetNtpServers()) > 0 {
 		n.Spec.NtpServers = slices.Clone(wrote.GetNtpServers())

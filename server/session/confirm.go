@@ -57,11 +57,10 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 	}
 	defer release()
 	snapshot := h.cfg.State.Read()
-	addresses := dnszone.Addresses(snapshot, m)
-	if len(addresses) == 0 {
+	address := addressOf(snapshot, m)
+	if address == "" {
 		return nil, errs.New(errs.Conflict, "the address of %s is not known", m.GetSpec().GetSlot())
 	}
-	address := addresses[0].String()
 	resp := &agentv1.ConfirmResponse{Reached: h.reach(ctx, address, ports)}
 	var missed []uint32
 	for _, r := range resp.Reached {
@@ -119,7 +118,7 @@ func (h *Hub) reachPort(ctx context.Context, address string, port uint32) *agent
 func greeting(from io.Reader) (string, error) {
 	line, err := bufio.NewReaderSize(io.LimitReader(from, maxGreeting), maxGreeting+1).ReadString('\n')
 	line = text.Head(strings.TrimRight(line, "\r\n"), maxGreeting)
-	if line != "" || errors.Is(err, io.EOF) && len(line) == maxGreeting {
+	if line != "" {
 		return line, nil
 	}
 	return "", cmp.Or(err, errors.New("an empty line"))
@@ -173,11 +172,6 @@ func peersOf(s *state.Snapshot, m *provisionrv1.Machine, connected map[string]bo
 			before = append(before, other)
 		}
 	}
-	byIndex := func(a, b *provisionrv1.Machine) int {
-		return cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex())
-	}
-	slices.SortStableFunc(next, byIndex)
-	slices.SortStableFunc(before, byIndex)
 	peers := append(next, before...)
 	if len(peers) < maxPeers {
 		for other := range s.Machines() {

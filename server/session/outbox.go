@@ -36,13 +36,6 @@ type outbox struct {
 
 func newOutbox() outbox { return outbox{wake: make(chan struct{}, 1)} }
 
-func (o *outbox) signal() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
-}
-
 // fail ends the sender with the first error that it is called with.
 func (o *outbox) fail(err error) {
 	o.mu.Lock()
@@ -50,7 +43,7 @@ func (o *outbox) fail(err error) {
 	if o.err == nil {
 		o.err = err
 	}
-	o.signal()
+	wake(o.wake)
 }
 
 // add queues a message.
@@ -65,7 +58,7 @@ func (o *outbox) add(m *agentv1.ServerMessage) {
 	} else {
 		o.queue = append(o.queue, m)
 	}
-	o.signal()
+	wake(o.wake)
 }
 
 func slow() error {
@@ -80,7 +73,7 @@ func (o *outbox) offer(c *desired.State) {
 		return
 	}
 	o.offered, o.desired = c, c.Desired
-	o.signal()
+	wake(o.wake)
 }
 
 // offerTrust queues the trust if its roots or endpoints have changed.
@@ -91,7 +84,7 @@ func (o *outbox) offerTrust(t *agentv1.Trust) {
 		return
 	}
 	o.sentTrust, o.trust = t, t
-	o.signal()
+	wake(o.wake)
 }
 
 func sameTrust(a, b *agentv1.Trust) bool {
@@ -114,7 +107,7 @@ func (o *outbox) want(hashes [][]byte) {
 	} else {
 		o.wanted = append(o.wanted, hashes...)
 	}
-	o.signal()
+	wake(o.wake)
 }
 
 // next returns the next message, or nil. It skips components of superseded states, since the agent is about to receive the newest one.

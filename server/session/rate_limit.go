@@ -1,6 +1,7 @@
 package session
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -43,11 +44,7 @@ func (p *rateLimit) allow(machineID string) bool {
 	}
 	p.until[machineID] = until.Add(p.every)
 	if len(p.until) > p.prune {
-		for id, t := range p.until {
-			if t.Before(now) {
-				delete(p.until, id)
-			}
-		}
+		maps.DeleteFunc(p.until, func(_ string, t time.Time) bool { return t.Before(now) })
 		p.prune = max(1024, 2*len(p.until))
 	}
 	return true

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -172,33 +173,16 @@ func (h *Hub) commitReports(ctx context.Context) {
 }
 
 // signal wakes commitReports.
-func (r *reports) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *reports) signal() { wake(r.wake) }
 
 // commitRound commits reports concurrently, so that they share log entries, and reports whether all succeeded.
 func (h *Hub) commitRound(ctx context.Context, round map[string]*report) (complete bool) {
-	var (
-		group  sync.WaitGroup
-		mu     sync.Mutex
-		failed error
-	)
-	slots := make(chan struct{}, maxCommits)
+	var group errgroup.Group
+	group.SetLimit(maxCommits)
 	for _, r := range round {
-		slots <- struct{}{}
-		group.Go(func() {
-			defer func() { <-slots }()
-			if err := h.commitReport(ctx, r); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				failed = err
-			}
-		})
+		group.Go(func() error { return h.commitReport(ctx, r) })
 	}
-	group.Wait()
+	failed := group.Wait()
 	if failed != nil && ctx.Err() == nil {
 		h.cfg.Logger.Warn("cannot commit reports of agents; trying again", "error", failed)
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -111,10 +112,7 @@ func RevokedSerial(serial string) string { return "serial/" + serial }
 
 // DefaultZoneName returns the name of the zone of pools that name none.
 func (s *Snapshot) DefaultZoneName() string {
-	if name := s.Cluster().GetDefaultZone(); name != "" {
-		return name
-	}
-	return DefaultZone
+	return cmp.Or(s.Cluster().GetDefaultZone(), DefaultZone)
 }
 
 // ZoneName returns the name of the zone that a pool's machines are named in.
@@ -127,10 +125,7 @@ func (s *Snapshot) ZoneName(p *provisionrv1.Pool) string {
 
 // ProviderName returns the name of the provider of a pool's machines.
 func ProviderName(p *provisionrv1.Pool) string {
-	if name := p.GetSpec().GetProvider(); name != "" {
-		return name
-	}
-	return DefaultProvider
+	return cmp.Or(p.GetSpec().GetProvider(), DefaultProvider)
 }
 
 // ProviderDomain returns the routing domain for a provider's machines without a network. It cannot collide with a network's name.

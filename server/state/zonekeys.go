@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"iter"
+	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -46,13 +47,8 @@ func (s *Snapshot) ActiveZoneKey(origin string) *provisionrv1.ZoneKey {
 func (s *Snapshot) ZonesWithSecret(name string) iter.Seq[*provisionrv1.Zone] {
 	return func(yield func(*provisionrv1.Zone) bool) {
 		for z := range s.Zones() {
-			for _, k := range z.GetSpec().GetTransfer().GetKeys() {
-				if k.GetSecret() == name {
-					if !yield(z) {
-						return
-					}
-					break
-				}
+			if slices.ContainsFunc(z.GetSpec().GetTransfer().GetKeys(), func(k *provisionrv1.TransferKey) bool { return k.GetSecret() == name }) && !yield(z) {
+				return
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package reconciletest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -52,11 +53,7 @@ func (w *World) recorded() []Instance {
 func (w *World) Connected() (map[string]bool, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := make(map[string]bool, len(w.sessions))
-	for id := range w.sessions {
-		out[id] = true
-	}
-	return out, true
+	return maps.Clone(w.sessions), true
 }
 
 // Changed implements reconcile.Sessions for every server.
