@@ -39,7 +39,7 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 	return nil
 }
 
-// checkPurpose keeps the authorities of TLS and of SSH apart. Those of SSH have no dates to order them by: one alone is active.
+// checkPurpose keeps TLS and SSH authorities apart. SSH keys have no validity dates to order them by, so only one may be active.
 func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 	purpose := wanted.GetPurpose()
 	if present := a.Authority(wanted.GetId()); present != nil && present.GetPurpose() != purpose {

@@ -22,8 +22,8 @@ func newConcurrencyLimit(most int) *concurrencyLimit {
 	return &concurrencyLimit{most: most, taken: map[string]int{}}
 }
 
-// take admits a call and returns the function that ends it. At the limit it fails with kind Exhausted, and the agent retries.
-func (p *concurrencyLimit) take(machineID, what string) (release func(), err error) {
+// acquire admits a call and returns the function that ends it. At the limit it fails with kind Exhausted, and the agent retries.
+func (p *concurrencyLimit) acquire(machineID, what string) (release func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.all >= p.most || p.taken[machineID] >= perMachine {

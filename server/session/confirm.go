@@ -51,7 +51,7 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 			return nil, errs.New(errs.Denied, "port %d cannot be confirmed: the allowed ports are %d and %d", port, sshPort, confirmPort)
 		}
 	}
-	release, err := h.confirms.take(m.GetMetadata().GetName(), "confirmations")
+	release, err := h.confirms.acquire(m.GetMetadata().GetName(), "confirmations")
 	if err != nil {
 		return nil, err
 	}

@@ -118,8 +118,8 @@ func (r *report) addEvent(e *provisionrv1.Event) {
 	r.events = append(r.events, e)
 }
 
-// take removes and returns the reports that the rate limit allows. The others stay pending.
-func (r *reports) take(within *rateLimit) (taken map[string]*report, left bool) {
+// takeAllowed removes and returns the reports that the rate limit allows. The others stay pending.
+func (r *reports) takeAllowed(within *rateLimit) (taken map[string]*report, left bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	taken = r.pending
@@ -161,7 +161,7 @@ func (h *Hub) commitReports(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		wait = h.cfg.ReportInterval
-		round, left := h.reports.take(h.reportLimit)
+		round, left := h.reports.takeAllowed(h.reportLimit)
 		if !h.commitRound(ctx, round) {
 			wait = retryReports
 			h.reports.signal()

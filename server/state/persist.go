@@ -59,7 +59,7 @@ func appendFrame(b, body []byte) []byte {
 	return append(append(b, byte(n)), body...)
 }
 
-// ErrTorn says that a stored snapshot ends early or is damaged.
+// ErrTorn means that a stored snapshot ends early or is damaged.
 var ErrTorn = errors.New("the snapshot is torn or damaged")
 
 // Restore replaces the whole state by what Save wrote and publishes it. After an error the state is as it was.
@@ -160,7 +160,7 @@ func loadObject(tx *Tx, m *meta, o *provisionrv1.Object) error {
 	case *provisionrv1.Object_Event:
 		tx.insert(TableEvents, o.GetEvent())
 		m.events++
-		// Events of one index are counted on, so that an index whose events are all stored never repeats one.
+		// Continue the numbering within the last log index, so that event versions stay unique.
 		if v := o.GetEvent().GetVersion(); v.GetIndex() >= m.eventIndex {
 			m.eventIndex, m.eventSub = v.GetIndex(), v.GetSub()+1
 		}

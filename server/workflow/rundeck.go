@@ -107,7 +107,7 @@ func (j rundeckJob) execute(ctx context.Context, x *executor) outcome {
 			return outcomeOf(err)
 		}
 	}
-	return c.follow(ctx)
+	return c.pollExecution(ctx)
 }
 
 func (j rundeckJob) abort(ctx context.Context, x *executor) outcome {
@@ -165,8 +165,8 @@ func (c *rundeckClient) find(ctx context.Context) error {
 	return nil
 }
 
-// follow reports the status and log of the execution until it ends. It outlasts an outage of Rundeck.
-func (c *rundeckClient) follow(ctx context.Context) outcome {
+// pollExecution reports the status and log of the execution until it ends. It outlasts an outage of Rundeck.
+func (c *rundeckClient) pollExecution(ctx context.Context) outcome {
 	var out outcome
 	var logged time.Time
 	for {

@@ -346,17 +346,17 @@ func TestPlacesAreBounded(t *testing.T) {
 	p := newConcurrencyLimit(3)
 	var back []func()
 	for _, id := range []string{"m-1", "m-1", "m-2"} {
-		release, err := p.take(id, "calls")
+		release, err := p.acquire(id, "calls")
 		if err != nil {
 			t.Fatal(err)
 		}
 		back = append(back, release)
 	}
-	if _, err := p.take("m-3", "calls"); !errs.Is(err, errs.Exhausted) {
+	if _, err := p.acquire("m-3", "calls"); !errs.Is(err, errs.Exhausted) {
 		t.Errorf("a fourth: %v", err)
 	}
 	back[2]()
-	if _, err := p.take("m-1", "calls"); !errs.Is(err, errs.Exhausted) {
+	if _, err := p.acquire("m-1", "calls"); !errs.Is(err, errs.Exhausted) {
 		t.Errorf("a third of one machine: %v", err)
 	}
 	back[0]()
