@@ -66,7 +66,7 @@ type Parts struct {
 	Facts func(*host.Host) *agentv1.Facts
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
-	// Commands runs what operators ask for. Nil refuses all.
+	// Commands runs operators' commands. If nil, all are refused.
 	Commands link.Runner
 	// Dialer reaches the servers. Nil means TCP.
 	Dialer link.Dialer
@@ -92,12 +92,12 @@ type Watcher interface {
 	Status() []watch.Status
 }
 
-// Config of an Agent. All fields but Program are required.
+// Config of an Agent. All fields except Program are required.
 type Config struct {
 	Host    *host.Host
 	Parts   Parts
 	Version string
-	// Program is the SHA-256 of the program that runs; empty where the agent has none of its own.
+	// Program is the SHA-256 of the agent's executable. It is empty in simulations.
 	Program []byte
 	Logger  *slog.Logger
 }
@@ -124,14 +124,14 @@ type Agent struct {
 
 	state   atomic.Pointer[desired.State]
 	lastRun atomic.Pointer[converge.Run]
-	// linked is signalled when a session began.
+	// linked is signalled when a session starts.
 	linked chan struct{}
-	// ending is closed when the agent is to end.
+	// ending is closed when the agent shuts down.
 	ending chan struct{}
 	// canary and confirming are the listeners on the machine's address.
 	canary, confirming *listener
-	// taking serializes changes of the desired state.
-	taking sync.Mutex
+	// desiredMu serializes changes of the desired state.
+	desiredMu sync.Mutex
 }
 
 // New opens what is on disk and wires the parts.
@@ -187,7 +187,7 @@ func (a *Agent) wire(boot string) (err error) {
 			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirming.began(address) })
 		}
 	}
-	runner := converge.Config{Done: a.handleRun, Now: a.reporter.now, Prefetch: c.Host.Units.Prefetch, Logger: c.Logger}
+	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Prefetch: c.Host.Units.Prefetch, Logger: c.Logger}
 	if c.Parts.Timers != nil {
 		if runner.Confirm, err = a.confirmer(boot); err != nil {
 			return err
@@ -243,7 +243,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 	}()
 	defer a.tasks.Close()
-	a.recover(ctx)
+	a.undoUnconfirmed(ctx)
 	s := a.cache.Load()
 	if s != nil && s.Machine.MachineId != a.identity.MachineID() {
 		s = nil
@@ -278,8 +278,8 @@ func (a *Agent) Run(ctx context.Context) error {
 // setDesired installs a desired state. Only a new hash causes a new plan. With the same hash, it only updates the ready members in DNS
 // answers and whether the machine has its turn.
 func (a *Agent) setDesired(s *desired.State) {
-	a.taking.Lock()
-	defer a.taking.Unlock()
+	a.desiredMu.Lock()
+	defer a.desiredMu.Unlock()
 	if s.Machine.MachineId != a.identity.MachineID() {
 		a.reporter.failed(errs.New(errs.Invalid, "cannot use desired state: it is for machine %s", s.Machine.MachineId))
 		return
@@ -321,7 +321,7 @@ func (a *Agent) setPlan(s *desired.State) (err error) {
 	return a.runner.Set(converge.Plan{Resources: resources, Epoch: s, Audit: s.Pool.GetAudit(), Wait: s.Wait})
 }
 
-// contain, when deferred, turns a panic into an error.
+// recoverAsError, when deferred, turns a panic into an error.
 func recoverAsError(err *error) {
 	if p := recover(); p != nil {
 		*err = errs.New(errs.Internal, "defect: %v", p)
@@ -342,10 +342,10 @@ func (a *Agent) connected(server string) {
 	}
 }
 
-// reportFacts reports the machine's facts if they have changed, or if anyway is set.
-func (a *Agent) reportFacts(anyway bool) {
+// reportFacts reports the machine's facts if they have changed, or if force is set.
+func (a *Agent) reportFacts(force bool) {
 	if a.config.Parts.Facts != nil {
-		a.reporter.learned(a.config.Parts.Facts(a.config.Host), anyway)
+		a.reporter.setFacts(a.config.Parts.Facts(a.config.Host), force)
 	}
 }
 
@@ -400,7 +400,7 @@ func (a *Agent) serveNames(ctx context.Context) error {
 	return a.supervise(ctx, "name service", a.config.Parts.Stub.Run)
 }
 
-// supervise runs a service until ctx ends, again with back-off from 1 s to 60 s when it fails.
+// supervise runs a service until ctx ends, and restarts it after failures with a back-off from 1 s to 60 s.
 func (a *Agent) supervise(ctx context.Context, name string, serve func(context.Context) error) error {
 	retry := time.Second
 	for {

@@ -23,19 +23,19 @@ import (
 )
 
 const (
-	// maxProbed bounds the ports of one question, maxGreeting what is read of each in bytes.
+	// maxProbed bounds the ports in one request, and maxGreeting the bytes read from each.
 	maxProbed    = 64
 	maxGreeting  = 255
 	probeTimeout = 5 * time.Second
-	// grace is what an answer is given to leave before this process ends.
+	// grace is the time allowed for sending an answer before a reboot or upgrade.
 	grace = 500 * time.Millisecond
 	// maxDifferences bounds an answer: with diffs of at most 4 KiB it stays below 2 MiB.
 	maxDifferences = 512
-	// rebootTarget is started to boot again: the agent's unit may not reboot by itself (systemd.special(7)).
+	// rebootTarget is used because the agent's unit is not allowed to reboot directly (systemd.special(7)).
 	rebootTarget = "reboot.target"
 )
 
-// handleRequest does what a server wants.
+// handleRequest answers a server's request. The returned function, if any, must be called after sending the answer.
 func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
 	answer := &agentv1.Answer{}
 	var next func(context.Context) error
@@ -84,10 +84,10 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		timer := time.NewTimer(grace)
 		defer timer.Stop()
 		select {
-		case <-ctx.Done(): // said or not: the session ended
+		case <-ctx.Done(): // the session ended
 		case <-timer.C:
 		}
-		// It outlives the session, which may end by it, but not the agent, whose end it may be.
+		// The action may end the session, so only the agent's shutdown cancels it.
 		life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
 		go func() {
@@ -103,7 +103,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	}
 }
 
-// probe reaches ports of a peer and reads how each greets.
+// probe connects to a peer's ports and reads their greetings.
 func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	name := a.identity.MachineID()
 	if s := a.state.Load(); s != nil {
@@ -172,21 +172,21 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 	if s.Machine.MachineId != a.identity.MachineID() {
 		return nil, errs.New(errs.Invalid, "cannot check: the desired state is for machine %s", s.Machine.MachineId)
 	}
-	// Nothing is kept, and nothing fetched that only an Apply needs.
+	// A preview stores no secrets and downloads no programs.
 	s.Secrets, s.Programs, s.HostCertifier = a.secrets.Look(s), programs.New(a.config.Host, nil).For(s), a.link
 	run, err := a.check(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	result := &agentv1.PreviewResult{Checked: uint32(len(run.Outcomes))}
-	said := make(map[string]bool) // What waits with another says the same.
+	reported := make(map[string]bool) // resources that wait together report the same interruption
 	for _, o := range run.Outcomes {
 		if o.Diff == "" && o.Err == nil || len(result.Differences) == maxDifferences {
 			continue
 		}
 		one := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, At: timestamppb.New(run.Ended), Audit: true}
-		if what := text.Clip(o.Interrupts, maxInterrupt); !said[what] {
-			one.Interrupts, said[what] = what, true
+		if what := text.Clip(o.Interrupts, maxInterrupt); !reported[what] {
+			one.Interrupts, reported[what] = what, true
 		}
 		if o.Err != nil {
 			one.Error = clip(errors.Unwrap(o.Err).Error())

@@ -17,8 +17,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Check compares the machine once with its cached desired state, changes nothing, and writes what differs and what it cost.
-// It reports whether all is as desired. An agent may be running beside it.
+// Check compares the machine once with its cached desired state, changes nothing, and prints the differences and its CPU time.
+// It reports whether the machine matches. It is safe to call while an agent is running.
 func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 	before, err := cpuTime()
 	if err != nil {
@@ -55,7 +55,7 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 	return differ+failed == 0, err
 }
 
-// cached reads the desired state that the agent has last been given.
+// cached reads the desired state that the agent last received.
 func cached(h *host.Host) (*desired.State, error) {
 	state, err := cache.Read(filepath.Join(h.Root, CacheDir))
 	if err != nil {
@@ -78,7 +78,7 @@ func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 	}
 	warm := Resources(state, h)
 	measure := func(what string, resources func() []converge.Resource) error {
-		if _, err := converge.Check(ctx, resources(), h.Units.Prefetch); err != nil { // connections and caches of the process
+		if _, err := converge.Check(ctx, resources(), h.Units.Prefetch); err != nil { // warm-up
 			return err
 		}
 		before, err := cpuTime()
@@ -104,7 +104,7 @@ func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 	return measure("of what changed", func() []converge.Resource { return warm })
 }
 
-// cpuTime is what this process and its children that ended have used, in user and system mode (getrusage(2)).
+// cpuTime returns the user and system time of this process and its finished children (getrusage(2)).
 func cpuTime() (time.Duration, error) {
 	var sum time.Duration
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {

@@ -14,7 +14,7 @@ import (
 // checkedEvery is the interval of health checks while all pass. They must be polled, because a hung service raises no event.
 const checkedEvery = 30 * time.Second
 
-// check makes the pool's checks, and reports whether all hold here. Where one does not, as on those that do not lead, it may soon.
+// check runs the pool's health checks and reports whether all pass on this machine, including those that need only pass on one.
 func (p *proofs) check(ctx context.Context) bool {
 	p.checking.Lock()
 	defer p.checking.Unlock()
@@ -24,7 +24,7 @@ func (p *proofs) check(ctx context.Context) bool {
 	}
 	examined, err := p.examine(ctx, s, &agentv1.Examine{Checks: s.Pool.GetChecks()})
 	if ctx.Err() != nil {
-		return false // cut short: it says nothing about the machine
+		return false // cancelled, so the result is meaningless
 	}
 	before := make(map[string]string)
 	for _, one := range p.checked.proofs {
@@ -40,7 +40,7 @@ func (p *proofs) check(ctx context.Context) bool {
 			outcome = examined.Outcomes[i]
 		}
 		proofs[i], all = proofOf(s, c, outcome), all && outcome.GetHolds()
-		// A counter or a time in the answer is no news.
+		// Output that differs only in counters or times is not reported again.
 		if old := before[proofs[i].Assumption]; withoutNumbers(old) == withoutNumbers(proofs[i].Found) {
 			proofs[i].Found = old
 		}
@@ -49,10 +49,10 @@ func (p *proofs) check(ctx context.Context) bool {
 	return all
 }
 
-// proofOf words the outcome of a check. What is to hold on one machine, or on any, is no fault of those where it does not: they
-// answer yes or no, and servers judge the pool.
+// proofOf converts a check's outcome to a proof. A check for one or any machine never fails here: it reports yes or no, and the
+// servers judge the pool.
 func proofOf(s *desired.State, c *agentv1.Check, o *agentv1.CheckOutcome) *agentv1.Proof {
-	expected, remedy := question(s, c)
+	expected, remedy := describeCheck(s, c)
 	proof := &agentv1.Proof{
 		Assumption: "check." + c.GetName(), Machine: s.Machine.GetMachineId(), State: agentv1.ProofState_PROOF_STATE_PROVEN, Expected: expected, Found: expected,
 	}
@@ -67,9 +67,8 @@ func proofOf(s *desired.State, c *agentv1.Check, o *agentv1.CheckOutcome) *agent
 	return proof
 }
 
-// question says what a check wants, and what to do where it does not hold. Arguments of a command are left out: they are long, or
-// nobody's business.
-func question(s *desired.State, c *agentv1.Check) (expected, remedy string) {
+// describeCheck returns a check's expectation and remedy. It omits a command's arguments, which may be long or confidential.
+func describeCheck(s *desired.State, c *agentv1.Check) (expected, remedy string) {
 	const journal = "see the journal of the checked service"
 	switch {
 	case len(c.GetCommand()) > 0:

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/firewall"
 )
 
-// PrintCounters writes what each rule of the firewall matched since it was loaded; nothing where there is no firewall of ours.
+// PrintCounters writes the traffic that each firewall rule has matched since it was loaded, if the firewall is on.
 func PrintCounters(h *host.Host, out io.Writer) error {
 	counters, err := firewall.Counters(h)
 	if err != nil || len(counters) == 0 {

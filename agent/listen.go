@@ -15,7 +15,7 @@ type listener struct {
 
 	mu      sync.Mutex
 	machine *agentv1.MachineComponent
-	// at is the address that it listens on now; empty for none. Changed is closed when that, or where it should, is another.
+	// at is the address being listened on, or "". changed is closed when at or machine changes.
 	at      string
 	changed chan struct{}
 }
@@ -42,11 +42,11 @@ func (l *listener) move(m *agentv1.MachineComponent) {
 	}
 }
 
-// began is called when it listens on an address, ended when it does not any more.
+// began and ended record whether the port is open.
 func (l *listener) began(address string) { l.change(func() { l.at = address }) }
 func (l *listener) ended()               { l.change(func() { l.at = "" }) }
 
-// wait waits until it listens on the machine's address or ctx ends.
+// wait blocks until the port is open on the machine's address or ctx ends.
 func (l *listener) wait(ctx context.Context) {
 	for {
 		l.mu.Lock()

@@ -27,7 +27,7 @@ import (
 // RealParts are the parts of an agent on a real machine.
 func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 	names, err := stub.New(stub.Config{Logger: logger, Upstreams: func() []netip.AddrPort {
-		// The resolver's resource writes the file; before that there is nothing to forward to, and no program asks.
+		// The file is missing only until the resolver resource has run, and until then no program uses the stub.
 		list, err := h.ReadFile(resolver.UpstreamsPath)
 		if err != nil {
 			return nil
@@ -51,7 +51,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},
 		Confirm: confirm.Listen, Timers: host.Timers{Host: h}, Facts: facts.Collect,
-		// Nobody but the machine itself should ever reach it: peers prove their deny by it.
+		// Peers prove that the firewall drops traffic by failing to reach this port.
 		Canary: func(ctx context.Context, address, machineID string) error {
 			return confirm.Greet(ctx, address, prove.CanaryPort, machineID, func() {})
 		},

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// provenEvery is the time between sets of proofs while all are proven, varied by a tenth.
+	// provenEvery is the interval between rounds while all proofs hold, with 10% jitter.
 	provenEvery = 5 * time.Minute
-	// firstProof and lastProof bound the wait while one is not. In between it is an eighth of the time for which that has been
-	// so: a machine that becomes right is proven with little delay, however long that took, and a pool grows as fast.
+	// While a proof fails, the interval is 1/proofShare of the time it has been failing, between firstProof and lastProof. The delay in
+	// noticing a recovery is thus proportional to the outage.
 	firstProof = 500 * time.Millisecond
 	lastProof  = time.Minute
 	proofShare = 8
@@ -25,36 +25,36 @@ const (
 
 // Prover proves assumptions: package prove.
 type Prover interface {
-	// Own proves those about the machine itself, Peers those about others.
+	// Own proves assumptions about this machine, and Peers those about others.
 	Own(context.Context, *desired.State) []*agentv1.Proof
 	Peers(context.Context, *desired.State) []*agentv1.Proof
 }
 
-// proofs has assumptions proven when there is reason to.
+// proofs schedules proofs and health checks.
 type proofs struct {
 	prover Prover
 	state  *atomic.Pointer[desired.State]
-	// settled returns what the machine is at present.
+	// settled returns the machine's current moment.
 	settled func() moment
 	// last returns the newest finished run, or nil.
 	last func() *converge.Run
-	// done is called with each whole set, and with the hash of the desired state that all of it was made under, if there is one.
+	// done receives each complete set. The hash is that of the desired state, if all the proofs were made under the same one.
 	done func(set []*agentv1.Proof, all bool, hash []byte)
-	// examine makes the checks of the pool; see Parts.
+	// examine is Parts.Examine.
 	examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// wake and recheck are signalled when something may have changed.
 	wake, recheck chan struct{}
-	// proving and checking are held by who makes a set.
+	// proving and checking serialize the rounds of each kind.
 	proving, checking sync.Mutex
 
 	// mu guards the newest sets.
 	mu     sync.Mutex
 	proven set
-	// checked are the checks: a command may take minutes, and no other proof waits for it.
+	// checked is separate so that no proof waits for a health check, which may take minutes.
 	checked set
 }
 
-// set is proofs that were begun at the same moment.
+// set holds the proofs of one round.
 type set struct {
 	proofs []*agentv1.Proof
 	at     moment
@@ -74,7 +74,7 @@ func (p *proofs) requestRound() {
 	}
 }
 
-// stateToProve returns the desired state to prove, and the moment, without the hash of a state that the machine does not have yet.
+// stateToProve returns the desired state and the current moment, whose hash is empty until the machine has settled in that state.
 func (p *proofs) stateToProve() (*desired.State, moment) {
 	s, at := p.state.Load(), p.settled()
 	if s == nil || at.hash != string(s.Hash) {
@@ -102,11 +102,11 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	both.Go(func() { peers = p.prover.Peers(ctx, s) })
 	both.Wait()
 	if ctx.Err() != nil {
-		return false // cut short: it says nothing about the machine
+		return false // cancelled, so the result is meaningless
 	}
 	// The machine may have got its turn meanwhile, so a proof may have seen either run.
-	asBefore(own, first)
-	asBefore(own, p.last())
+	excuseDeferred(own, first)
+	excuseDeferred(own, p.last())
 	return p.publish(&p.proven, set{append(own, peers...), at}, all)
 }
 
@@ -134,11 +134,11 @@ func (p *proofs) run(ctx context.Context) error {
 	return nil
 }
 
-// repeat proves whenever it is woken, at intervals, and more often while not all is proven.
+// repeat calls prove when woken and at intervals, which are shorter while it returns false.
 func repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prove func() bool) {
 	timer := time.NewTimer(every)
 	defer timer.Stop()
-	var since time.Time // when it was first found that not all is proven
+	var since time.Time // start of the current failure
 	for {
 		select {
 		case <-ctx.Done():

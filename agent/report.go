@@ -20,8 +20,8 @@ import (
 const (
 	// slow is how long an Apply runs before it is reported as progress.
 	slow = 500 * time.Millisecond
-	// maxSkew is how far the clock may be from the servers' before the report says so. It is far above what a proof of the
-	// clock allows: it is for clocks that break certificates.
+	// maxSkew is the clock offset from the servers above which reports warn. It is meant for offsets that break certificates, and is far
+	// above the limit of the clock proof.
 	maxSkew = 30 * time.Second
 )
 
@@ -39,17 +39,17 @@ type reporter struct {
 	proofs map[string]*agentv1.Proof
 	// whole requests that the next set be reported in full.
 	whole bool
-	// facts are the newest; untold says that the next report takes them along.
-	facts  *agentv1.Facts
-	untold bool
+	// facts are the latest facts. If factsPending is set, the next report includes them.
+	facts        *agentv1.Facts
+	factsPending bool
 }
 
 func newReporter(version string, outbox *link.Outbox, skew func() time.Duration) *reporter {
 	return &reporter{version: version, send: outbox.Put, skew: skew, status: &agentv1.Report{AgentVersion: version, ProvenHash: []byte{}}, proofs: make(map[string]*agentv1.Proof)}
 }
 
-// now notes that a resource is being changed.
-func (r *reporter) now(resource string) {
+// applying reports progress if a resource's Apply turns out to be slow.
+func (r *reporter) applying(resource string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stopBusy()
@@ -58,7 +58,7 @@ func (r *reporter) now(resource string) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.busy != own {
-			return // stopped after it had fired: what was slow is done
+			return // the Apply finished as the timer fired
 		}
 		next := proto.CloneOf(r.status)
 		next.Converged, next.Failed, next.Message = false, false, "changing "+resource
@@ -74,7 +74,7 @@ func (r *reporter) stopBusy() {
 	}
 }
 
-// done notes a finished run.
+// done reports a finished run.
 func (r *reporter) done(report converge.Report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,14 +93,14 @@ func (r *reporter) done(report converge.Report) {
 	} else if report.Run.Err() != nil {
 		next.Converged, next.Message = false, turnMessage(next.Interrupts)
 	} else if skew.Abs() > maxSkew {
-		next.Message = describe(skew)
-	} else if i := slices.IndexFunc(report.Changes, fell); i >= 0 {
+		next.Message = describeSkew(skew)
+	} else if i := slices.IndexFunc(report.Changes, repairedService); i >= 0 {
 		next.Message = report.Changes[i].Resource + " had to be started again"
 	}
 	r.put(next, nil, report.Changes)
 }
 
-// failed notes a desired state that cannot be run.
+// failed reports a desired state that cannot be run.
 func (r *reporter) failed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -116,9 +116,8 @@ func (r *reporter) connected() {
 	r.whole = true
 }
 
-// proven notes a whole set of proofs, and reports those that changed, or all. One that is no longer made, as about a peer
-// that is gone, is reported without a state, which removes it. The hash is that of the desired state that all of the set was
-// made under; it is empty if there is none.
+// proven takes a complete set of proofs and reports the changed ones, or all. A proof that has left the set, such as one about a
+// removed peer, is reported without a state, which deletes it. For the hash, see proofs.done.
 func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,42 +144,42 @@ func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	r.put(next, changed, nil)
 }
 
-// event reports something that no run did.
+// event reports a change that happened outside a run.
 func (r *reporter) event(c *agentv1.ResourceChange) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.put(r.status, nil, []*agentv1.ResourceChange{c})
 }
 
-// learned stores facts and reports them if they changed or anyway is set. The report waits for the first run to end, because one
+// setFacts stores facts and reports them if they changed or force is set. The report waits for the first run to end, because one
 // without a run's result would imply that the machine is not as desired.
-func (r *reporter) learned(f *agentv1.Facts, anyway bool) {
+func (r *reporter) setFacts(f *agentv1.Facts, force bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !anyway && proto.Equal(f, r.facts) {
+	if !force && proto.Equal(f, r.facts) {
 		return
 	}
-	r.facts, r.untold = f, true
+	r.facts, r.factsPending = f, true
 	if r.status.DesiredHash != nil {
 		r.put(r.status, nil, nil)
 	}
 }
 
-// put sends what is new, if anything is. The caller holds the lock.
+// put sends a report if anything has changed. The caller holds the lock.
 func (r *reporter) put(next *agentv1.Report, proofs []*agentv1.Proof, changes []*agentv1.ResourceChange) {
-	if len(proofs) == 0 && len(changes) == 0 && !r.untold && proto.Equal(next, r.status) {
+	if len(proofs) == 0 && len(changes) == 0 && !r.factsPending && proto.Equal(next, r.status) {
 		return
 	}
 	r.status = next
 	out := proto.CloneOf(next)
 	out.Proofs, out.Changes = proofs, changes
-	if r.untold {
-		out.Facts, r.untold = r.facts, false
+	if r.factsPending {
+		out.Facts, r.factsPending = r.facts, false
 	}
 	r.send(out)
 }
 
-func describe(skew time.Duration) string {
+func describeSkew(skew time.Duration) string {
 	side := "ahead of"
 	if skew < 0 {
 		side = "behind"

@@ -60,8 +60,8 @@ func TestStatusTellsWhatIsSlow(t *testing.T) {
 		var messages []string
 		r.send = func(report *agentv1.Report) { messages = append(messages, report.Message) }
 		state := &desired.State{Hash: []byte("h"), PoolGeneration: 2}
-		r.now("file//quick")
-		r.now("package/all")
+		r.applying("file//quick")
+		r.applying("package/all")
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		r.done(converge.Report{Epoch: state, Run: &converge.Run{}})
@@ -82,7 +82,7 @@ func TestSlowIsNotToldAfterTheEnd(t *testing.T) {
 		r := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 })
 		var last *agentv1.Report
 		r.send = func(report *agentv1.Report) { last = report }
-		r.now("package/all")
+		r.applying("package/all")
 		r.mu.Lock()
 		time.Sleep(slow) // the timer's function waits for the lock
 		r.stopBusy()

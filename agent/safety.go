@@ -17,16 +17,16 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// listenTimeout is how long a change waits for the port that it is confirmed by.
+// listenTimeout is how long a change waits for the confirmation port to open.
 const listenTimeout = 5 * time.Second
 
-// watchdogSlack is what a watchdog of the service manager has before the agent does its work.
+// watchdogSlack is how long an upgrade's watchdog timer may be overdue before the agent rolls back by itself.
 const watchdogSlack = 30 * time.Second
 
-// upgradeResource is what an upgrade is called among changes.
+// upgradeResource is the resource name of an upgrade in reports.
 const upgradeResource = "agent/upgrade"
 
-// confirmer makes what guards changes that can cut the machine off.
+// confirmer creates the guard for changes that can cut the machine off.
 func (a *Agent) confirmer(boot string) (converge.Confirmer, error) {
 	listening := func(ctx context.Context) {
 		if a.config.Parts.Confirm == nil {
@@ -42,7 +42,7 @@ func (a *Agent) confirmer(boot string) (converge.Confirmer, error) {
 	})
 }
 
-// running is the base name of this process's program; empty where that is not one of those that upgrades keep.
+// running returns the base name of the agent's executable, or "" if an upgrade did not install it.
 func running() string {
 	path, err := os.Executable()
 	if err != nil || filepath.Dir(path) != filepath.Dir(upgrade.Program) || path == upgrade.Program {
@@ -51,8 +51,8 @@ func running() string {
 	return filepath.Base(path)
 }
 
-// recover ends what another process of this agent left half done, before anything converges.
-func (a *Agent) recover(ctx context.Context) {
+// undoUnconfirmed rolls back a change that the previous process left unconfirmed. It must precede the first run.
+func (a *Agent) undoUnconfirmed(ctx context.Context) {
 	if a.config.Parts.Timers == nil {
 		return
 	}
@@ -71,10 +71,10 @@ func (a *Agent) recover(ctx context.Context) {
 func (a *Agent) handleSessions(ctx context.Context) error {
 	var overdue <-chan time.Time
 	if a.upgrader != nil {
-		// Telling takes as long as the servers want: it must not keep the next upgrade from being ended.
-		var telling sync.WaitGroup
-		defer telling.Wait()
-		telling.Go(func() { a.reportFailedUpgrade(ctx) })
+		// Reporting waits for the servers, and must not delay the confirmation of another upgrade.
+		var reporting sync.WaitGroup
+		defer reporting.Wait()
+		reporting.Go(func() { a.reportFailedUpgrade(ctx) })
 		if left, ok := a.upgrader.Left(); ok {
 			timer := time.NewTimer(left + watchdogSlack)
 			defer timer.Stop()
@@ -92,7 +92,7 @@ func (a *Agent) handleSessions(ctx context.Context) error {
 			continue
 		case <-a.linked:
 		}
-		// What waited for a server need not wait any longer.
+		// Resources may have failed for lack of a server.
 		a.runner.Retry()
 		if a.upgrader == nil {
 			continue
@@ -119,7 +119,7 @@ func (a *Agent) reportFailedUpgrade(ctx context.Context) {
 	}
 }
 
-// watch has events checked.
+// watch runs the watcher, if there is one.
 func (a *Agent) watch(ctx context.Context) error {
 	if a.watcher == nil {
 		return nil

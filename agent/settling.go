@@ -10,27 +10,26 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// steady is how long a service that was started must run before its machine counts as settled: many that cannot run end
-// within a second or two.
+// steady is how long a started service must run before the machine counts as settled. Many broken services exit within that time.
 const steady = 2 * time.Second
 
 // settling tracks which desired state the machine is in and since when, because proofs of a just-started service are unreliable.
 type settling struct {
 	mu    sync.Mutex
 	state []byte
-	// since is when the machine last became another, and lies ahead while a service is young.
+	// since is the time of the last change. After a service starts, it is steady in the future.
 	since time.Time
 }
 
-// moment is what a machine was when something was asked of it.
+// moment identifies the machine's state at the start of a round of proofs.
 type moment struct {
-	// hash is that of the desired state that it had settled in; empty if there is none.
+	// hash identifies the desired state that the machine had settled in, or is empty.
 	hash string
 	// since is when a run last changed something.
 	since time.Time
 }
 
-// recordRun notes a finished run, and returns after which time the machine will have settled; 0 means that nothing changes.
+// recordRun records a finished run. If it started services, the result is the time until the machine has settled, otherwise 0.
 func (s *settling) recordRun(r converge.Report) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -38,7 +37,7 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 		s.state = epoch.Hash
 	}
 	if len(interrupted(r.Run)) > 0 {
-		s.state = nil // What is proven while it waits for its turn is of the state before.
+		s.state = nil // while the machine waits for its turn, proofs describe the previous state
 	}
 	if startsServices(r) {
 		s.since = time.Now().Add(steady)
@@ -50,7 +49,7 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 	return 0
 }
 
-// now returns what the machine is at present.
+// now returns the current moment.
 func (s *settling) now() moment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +68,7 @@ func startsServices(r converge.Report) bool {
 	return false
 }
 
-// fell says that a service that had been right had to be started again.
-func fell(c *agentv1.ResourceChange) bool {
+// repairedService reports whether a change repaired a service that had drifted.
+func repairedService(c *agentv1.ResourceChange) bool {
 	return c.GetDrift() && c.GetError() == "" && strings.HasPrefix(c.GetResource(), "service/")
 }

@@ -24,17 +24,17 @@ type Status struct {
 	Version string `json:"version"`
 	Machine string `json:"machine"`
 	Name    string `json:"name,omitempty"`
-	// Server that the session is with; empty while there is none. Since is when that began.
+	// Server is the session's server, or "" without a session. Since is when that last changed.
 	Server string    `json:"server,omitempty"`
 	Since  time.Time `json:"since"`
-	// PoolGeneration and Run are of the last finished run.
+	// PoolGeneration and Run describe the last finished run.
 	PoolGeneration uint64     `json:"pool_generation"`
 	Run            *RunStatus `json:"run,omitempty"`
 	// Turn describes the service-interrupting changes that wait for the machine's turn; nil if there are none.
 	Turn *TurnStatus `json:"turn,omitempty"`
-	// Proofs are the newest outcome of each.
+	// Proofs holds the latest outcome of each proof.
 	Proofs []ProofStatus `json:"proofs,omitempty"`
-	// Drift are the last repairs, oldest first.
+	// Drift lists the latest repairs, oldest first.
 	Drift []DriftStatus `json:"drift,omitempty"`
 	// Confirm describes changes that could cut the machine off.
 	Confirm confirm.Status `json:"confirm"`
@@ -74,7 +74,7 @@ type ResourceStatus struct {
 	Changed  bool   `json:"changed,omitempty"`
 	Drift    bool   `json:"drift,omitempty"`
 	Error    string `json:"error,omitempty"`
-	// Waits says that Error is no failure: the change waits for the machine's turn.
+	// Waits means that Error is not a failure: the change waits for the machine's turn.
 	Waits bool `json:"waits,omitempty"`
 }
 
@@ -88,7 +88,7 @@ type ProofStatus struct {
 	Remedy     string `json:"remedy,omitempty"`
 }
 
-// statusFile writes the status whenever a part of it is new.
+// statusFile writes the status after each update.
 type statusFile struct {
 	host *host.Host
 	fail func(error)
@@ -99,7 +99,7 @@ type statusFile struct {
 	status Status
 }
 
-// newStatusFile begins with a status. Since when changes wait is taken from the status of the agent before, until the first run.
+// newStatusFile starts from s. It keeps the previous process's Turn, so that a restart does not reset the waiting time.
 func newStatusFile(h *host.Host, s Status, fail func(error)) *statusFile {
 	if before, err := ReadStatus(*h); err == nil && before.Machine == s.Machine {
 		s.Turn = before.Turn
@@ -130,7 +130,7 @@ func (f *statusFile) connected(server string) {
 
 func (f *statusFile) recordRun(r converge.Report) {
 	if len(r.Changes) == 0 && r.Run.Checked < len(r.Run.Outcomes) && r.Run.Err() == nil {
-		return // an event that meant nothing
+		return // an event that revealed no drift
 	}
 	run := &RunStatus{Started: r.Run.Started, Ended: r.Run.Ended}
 	for _, o := range r.Run.Outcomes {
@@ -193,7 +193,7 @@ func ReadStatus(h host.Host) (*Status, error) {
 	return &s, nil
 }
 
-// Print writes the status for people.
+// Print writes the status as text.
 func (s *Status) Print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	p := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
@@ -235,7 +235,7 @@ func (s *Status) Print(out io.Writer) error {
 	return w.Flush()
 }
 
-// printSafety writes what drifted, what is confirmed, and where events come from.
+// printSafety writes pending and rolled-back changes, event sources and drift.
 func (s *Status) printSafety(p func(format string, args ...any)) {
 	if s.Confirm.Pending != "" {
 		p("change\t%s waits to be confirmed", s.Confirm.Pending)

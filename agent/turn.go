@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// maxInterrupts bounds what a report says to be held back, maxInterrupt each of them in bytes.
+	// maxInterrupts bounds the interruptions in a report, and maxInterrupt the bytes of each.
 	maxInterrupts = 16
 	maxInterrupt  = 255
 )
 
-// interrupted returns what a machine that waits for its turn would interrupt, each once.
+// interrupted returns the distinct interruptions that wait for the machine's turn.
 func interrupted(run *converge.Run) []string {
 	var list []string
 	for _, o := range run.Outcomes {
@@ -31,15 +31,15 @@ func turnMessage(interrupts []string) string {
 	return clip(converge.ErrTurn.Error() + ": " + strings.Join(interrupts, "; "))
 }
 
-// kinds are those of the resources that a proof looks at, where some of them may wait for a turn.
+// kinds maps a proof to the resource kinds that it covers, if those can wait for a turn.
 var kinds = map[string][]string{
 	"packages": {"package"}, "files": {"file"}, "users": {"user", "group", "account"}, "downloads": {"download"}, "services": {"service", "daemon"},
 	"network": {"network"}, "filesystems": {"filesystem"}, "locale": {"locale"}, "startup": {"startup"},
 }
 
-// asBefore mends proofs that are refuted only by what is held back: the machine serves as it did before, and must not be taken out
-// of service for it. That the new state is not reached is what the report says.
-func asBefore(set []*agentv1.Proof, run *converge.Run) {
+// excuseDeferred passes proofs that fail only because a change is deferred. The machine still works as before and must stay in
+// service; its report shows that it has not converged.
+func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 	if run == nil {
 		return
 	}
@@ -53,7 +53,7 @@ func asBefore(set []*agentv1.Proof, run *converge.Run) {
 	}
 }
 
-// onlyWaits returns what the first resource of the kinds waits for, or "" where none does, or one of them failed.
+// onlyWaits returns why the first waiting resource of the kinds waits. It returns "" if none waits or one has failed.
 func onlyWaits(run *converge.Run, kinds []string) (why string) {
 	for i := range run.Outcomes {
 		o := &run.Outcomes[i]

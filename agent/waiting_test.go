@@ -26,7 +26,7 @@ func TestProofsHoldWhileAChangeWaits(t *testing.T) {
 		{"one that no resource stands for", "clock", []converge.Outcome{{Resource: "file//a", Err: waits}}, false},
 	} {
 		p := &agentv1.Proof{Assumption: c.assumption, State: agentv1.ProofState_PROOF_STATE_FAILED, Found: "differs", Remedy: "none"}
-		asBefore([]*agentv1.Proof{p}, &converge.Run{Outcomes: c.outcomes})
+		excuseDeferred([]*agentv1.Proof{p}, &converge.Run{Outcomes: c.outcomes})
 		if holds := p.State == agentv1.ProofState_PROOF_STATE_PROVEN; holds != c.holds || holds != strings.Contains(p.Found, "waits for its turn") {
 			t.Errorf("%s: %v", c.name, p)
 		}

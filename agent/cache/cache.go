@@ -1,8 +1,7 @@
-// Package cache keeps the machine's last desired state on its disk, so that the agent converges without any server.
+// Package cache keeps the machine's last desired state on disk, so that the agent can converge without a server.
 //
-// Components are files named by the SHA-256 of their content; the desired state is one more file that names them and ends
-// with its own checksum. What does not match its hash is as if it were absent. Every file is written whole or not at all,
-// and a desired state is written only after all its components, so a crash leaves the old state or the new one.
+// Each component is a file named by its SHA-256. One more file lists them and ends with its own checksum. A file that fails its
+// checksum counts as missing. Writes are atomic and the list is written last, so a crash leaves the old state or the new one.
 package cache
 
 import (
@@ -31,12 +30,12 @@ const (
 	maxFile = desired.MaxComponent + sha256.Size
 )
 
-// Cache is the desired state on disk. Safe for several goroutines.
+// Cache is the desired state on disk. It is safe for concurrent use.
 type Cache struct {
 	root *os.Root
 
 	mu      sync.Mutex
-	have    map[string]bool // hashes whose file was there and right when last seen
+	have    map[string]bool // hashes of the components that were intact when last read
 	desired *agentv1.Desired
 }
 
@@ -79,7 +78,7 @@ func Read(dir string) (*desired.State, error) {
 		return nil, nil
 	}
 	for _, ref := range c.desired.Components {
-		c.have[string(ref.Hash)] = true // as claimed: body compares
+		c.have[string(ref.Hash)] = true // body verifies it
 	}
 	return c.Load(), nil
 }
@@ -118,7 +117,7 @@ func (c *Cache) load() error {
 	return nil
 }
 
-// decode returns nil where the file is torn or not ours.
+// decode returns nil if the file is corrupt.
 func decode(data []byte) *agentv1.Desired {
 	if len(data) < sha256.Size {
 		return nil
@@ -187,7 +186,7 @@ func (c *Cache) Put(hash, body []byte) error {
 }
 
 // Commit makes d the desired state that Load returns, and drops all components that it does not name.
-// All its components must be there, and must decode: a state that this agent cannot use never replaces one that it can.
+// All its components must be stored and valid, so an unusable state never replaces a usable one.
 func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -236,7 +235,7 @@ func (c *Cache) Load() *desired.State {
 	return state
 }
 
-// body reads a component, and forgets it where its file no longer has the hash.
+// body reads a component, and forgets it if it is corrupt.
 func (c *Cache) body(hash []byte) ([]byte, bool) {
 	if !c.have[string(hash)] {
 		return nil, false

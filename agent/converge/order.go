@@ -7,8 +7,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Order returns the resources so that each comes after those that it names in After, and as near to the given order as
-// that allows. Two resources of one name, and a cycle, are errors of kind errs.Invalid; a cycle is named.
+// Order sorts resources topologically by After, and otherwise keeps their order. Duplicate names and cycles are errs.Invalid.
 func Order(resources []Resource) ([]Resource, error) {
 	graph, err := newGraph(resources)
 	if err != nil {
@@ -28,8 +27,8 @@ func Order(resources []Resource) ([]Resource, error) {
 	return ordered, nil
 }
 
-// graph holds, by index of a resource, the indices of those before it. It is never nil for a resource not yet placed. Needs are
-// those of them whose failure holds it back, and named those that it names one by one, not by their kind.
+// graph holds each resource's predecessors, by index. Before has all of them, needs those whose failure blocks the resource, and
+// named the needs that it lists by name instead of by kind.
 type graph struct {
 	names  []string
 	before [][]int
@@ -80,7 +79,7 @@ func newGraph(resources []Resource) (*graph, error) {
 	return g, nil
 }
 
-// cycle walks from one resource that was not placed to another before it until it meets one again.
+// cycle returns a cycle among the resources that could not be placed.
 func (g *graph) cycle(done []bool) []string {
 	var walk []int
 	at := slices.Index(done, false)
@@ -101,7 +100,7 @@ func all(indices []int, done []bool) bool {
 	return !slices.ContainsFunc(indices, func(i int) bool { return !done[i] })
 }
 
-// kindOf returns what stands before the first slash of a name.
+// kindOf returns the part of a name before the first slash.
 func kindOf(name string) string {
 	kind, _, _ := strings.Cut(name, "/")
 	return kind

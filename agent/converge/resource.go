@@ -4,10 +4,9 @@ import "context"
 
 // Resource is one thing on the machine that is kept as desired.
 type Resource interface {
-	// Name is KIND/NAME and unique on the machine, as file//etc/motd.
+	// Name is KIND/NAME, such as file//etc/motd, and is unique on the machine.
 	Name() string
-	// Check compares the machine with what is desired. It changes nothing and is cheap.
-	// The zero Diff says that all is as desired.
+	// Check compares the machine with the desired state, and returns the zero Diff if they match. It is cheap and changes nothing.
 	Check(ctx context.Context) (Diff, error)
 	// Apply brings the machine to what is desired. It is safe to repeat. The runner checks again afterwards.
 	Apply(ctx context.Context) error
@@ -64,7 +63,7 @@ type Triggered interface {
 type TriggerKind string
 
 const (
-	// OnFile is a change of a path, or of what a directory holds: content, attributes, presence (inotify(7)).
+	// OnFile is a change to the content, attributes or existence of a path or of a directory's entries (inotify(7)).
 	OnFile TriggerKind = "file"
 	// OnUnit is a change of a systemd unit's state or of its file.
 	OnUnit TriggerKind = "unit"
@@ -103,7 +102,7 @@ type Undo struct {
 	Commands [][]string  `json:"commands,omitempty"`
 }
 
-// SavedFile is a file as it was.
+// SavedFile is a file's state before a change.
 type SavedFile struct {
 	Path    string `json:"path"`
 	Absent  bool   `json:"absent,omitempty"`
@@ -115,10 +114,10 @@ type SavedFile struct {
 	GID  int    `json:"gid,omitempty"`
 }
 
-// Diff is what a Check found, for people: at most 4 KiB, secrets redacted.
+// Diff describes a difference for operators, in at most 4 KiB and with secrets redacted.
 type Diff struct {
 	Text string
 }
 
-// Empty reports whether all is as desired.
+// Empty reports whether nothing differs.
 func (d Diff) Empty() bool { return d.Text == "" }

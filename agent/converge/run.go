@@ -23,15 +23,15 @@ const (
 // Outcome is the result for one resource.
 type Outcome struct {
 	Resource string
-	// Diff is what the first check found; empty where all was as desired.
+	// Diff is what the first check found, if anything.
 	Diff string
 	// Changed says that the difference was applied and the second check found nothing.
 	Changed bool
-	// Drift says that the resource had been right before under the same desired state.
+	// Drift means that the resource had matched the same desired state before.
 	Drift bool
 	// Interrupts describes what the change would interrupt. It is set only by Check and while the machine waits for its turn.
 	Interrupts string
-	// Err says why the resource is not as desired, or not known to be.
+	// Err is why the resource still differs or could not be checked.
 	Err error
 }
 
@@ -40,7 +40,7 @@ type Run struct {
 	Started, Ended time.Time
 	// Outcomes has every resource, in order. A skipped resource keeps its previous outcome, with Changed and Drift cleared.
 	Outcomes []Outcome
-	// Checked is how many resources the run looked at.
+	// Checked is the number of resources that the run checked.
 	Checked int
 }
 
@@ -118,8 +118,8 @@ type pass struct {
 	picked []bool
 	// moved marks resources that changed or recovered in this pass.
 	moved []bool
-	// looked marks resources that this pass checked.
-	looked []bool
+	// checked marks resources that this pass checked.
+	checked []bool
 	// failed and waits mark resources that failed or are waiting for a turn.
 	failed, waits []bool
 }
@@ -128,7 +128,7 @@ type pass struct {
 func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool) {
 	n := len(p.resources)
 	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, 0, n)}
-	s := &pass{plan: p, run: run, picked: picked, moved: make([]bool, n), looked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n)}
+	s := &pass{plan: p, run: run, picked: picked, moved: make([]bool, n), checked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n)}
 	s.pickWaitingPredecessors()
 	if w.prefetch != nil {
 		w.prefetch(s.units()...)
@@ -141,7 +141,7 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 		o := p.last[i]
 		if s.due(i) {
 			o = w.convergeUnlessBlocked(ctx, s, i)
-			s.looked[i] = true
+			s.checked[i] = true
 			run.Checked++
 		} else {
 			o.Changed, o.Drift = false, false
@@ -154,7 +154,7 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 		run.Outcomes = append(run.Outcomes, o)
 	}
 	run.Ended = time.Now()
-	return run, s.looked
+	return run, s.checked
 }
 
 // convergeUnlessBlocked converges one resource, unless a predecessor blocks it.
@@ -255,10 +255,10 @@ func (w *worker) checkAndApply(ctx context.Context, i int, r Resource, o *Outcom
 	}
 }
 
-// beforeApply is called before a change.
+// beforeApply discards prefetched unit states, which the change may invalidate, and reports progress.
 func (w *worker) beforeApply(o *Outcome) {
 	if w.prefetch != nil {
-		w.prefetch() // what was asked before a change says nothing after it
+		w.prefetch()
 	}
 	w.now(o.Resource)
 }
@@ -296,7 +296,7 @@ func bounded(s string) string {
 	return strings.ToValidUTF8(s, "?")
 }
 
-// change is the outcome as it is reported.
+// change converts the outcome for a report.
 func (o *Outcome) change(at time.Time) *agentv1.ResourceChange {
 	c := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, Drift: o.Drift, At: timestamppb.New(at)}
 	switch {

@@ -22,9 +22,9 @@ type Confirmer interface {
 
 // Config of a Runner.
 type Config struct {
-	// Interval between full checks of a machine that is as desired, varied by a tenth. Default: 60 s.
+	// Interval is the time between full checks, with 10% jitter. Default: 60 s.
 	Interval time.Duration
-	// FirstRetry and LastRetry bound the wait of a resource that failed. Default: 1 s and 60 s.
+	// FirstRetry and LastRetry bound the back-off of a failed resource. Default: 1 s and 60 s.
 	FirstRetry, LastRetry time.Duration
 	// Done is called after each run, before the next one starts. Required.
 	Done func(Report)
@@ -41,7 +41,7 @@ type Config struct {
 // Plan holds the resources of a desired state and how to apply them.
 type Plan struct {
 	Resources []Resource
-	// Epoch stands for the desired state; it comes back in Report.
+	// Epoch identifies the desired state in Report.
 	Epoch any
 	// Audit reports differences without applying them.
 	Audit bool
@@ -51,7 +51,7 @@ type Plan struct {
 
 // Report describes a finished run.
 type Report struct {
-	// Epoch is that of the plan.
+	// Epoch is the plan's epoch.
 	Epoch any
 	// First says that this was the first run of its epoch.
 	First bool
@@ -60,14 +60,14 @@ type Report struct {
 	Changes []*agentv1.ResourceChange
 }
 
-// Runner keeps a machine at its desired state. Its methods are safe for several goroutines.
+// Runner keeps a machine at its desired state. It is safe for concurrent use.
 type Runner struct {
 	config Config
 	wake   chan struct{}
 
 	mu      sync.Mutex
 	plan    *plan
-	full    bool // all are due, those that failed too
+	full    bool // all resources are due, including failed ones
 	waiters []chan *Run
 }
 
@@ -84,7 +84,7 @@ type plan struct {
 	history
 }
 
-// history is what the goroutine of Run remembers of the runs of one plan.
+// history holds the results of a plan's earlier runs.
 type history struct {
 	runs   int
 	last   []Outcome
@@ -316,11 +316,11 @@ func (r *Runner) Run(ctx context.Context) error {
 		if next := r.nextRound(time.Now()); next != nil {
 			p := next.plan
 			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, prefetch: r.config.Prefetch, began: func(i int) { r.began(p, i) }}
-			run, looked := w.run(ctx, p, next.picked)
+			run, checked := w.run(ctx, p, next.picked)
 			if ctx.Err() != nil {
-				return nil // cut short: its errors say nothing about the machine
+				return nil // the errors of a cancelled run are meaningless
 			}
-			r.config.Done(r.recordRun(p, run, looked))
+			r.config.Done(r.recordRun(p, run, checked))
 			for _, w := range next.waiters {
 				w <- run
 			}
@@ -345,12 +345,12 @@ func (p *plan) predecessorChanged(i int, run *Run) bool {
 }
 
 // recordRun marks drift, updates the schedule and reports what is new since the previous run.
-func (r *Runner) recordRun(p *plan, run *Run, looked []bool) Report {
+func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 	report := Report{Epoch: p.epoch, First: p.runs == 0, Run: run}
 	p.runs++
 	for i := range run.Outcomes {
 		o := &run.Outcomes[i]
-		if !looked[i] {
+		if !checked[i] {
 			continue
 		}
 		o.Drift = o.Diff != "" && p.right[i] && !p.predecessorChanged(i, run)

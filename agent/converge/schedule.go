@@ -88,7 +88,7 @@ func (p *place) at() time.Time {
 	return p.due
 }
 
-// next is when something is due.
+// next returns the time of the next check.
 func (s *schedule) next() time.Time {
 	next := s.full
 	for i := range s.places {

@@ -20,7 +20,7 @@ const (
 	MaxComponent  = 16 << 20
 )
 
-// Names of components; a chunk of membership is members/POOL/CHUNK, and which of its members are ready ready/POOL/CHUNK.
+// Names of components. members/POOL/CHUNK lists some of a pool's members, and ready/POOL/CHUNK the ready ones among them.
 const (
 	machineName   = "machine"
 	poolName      = "pool"

@@ -10,7 +10,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Digest is a SHA-256 or a SHA-512; its length tells which.
+// Digest is a SHA-256 or SHA-512 sum, depending on its length.
 type Digest []byte
 
 // DigestOf returns the digest that a download must have.

@@ -13,19 +13,17 @@ import (
 
 // State is a complete desired state.
 type State struct {
-	// Hash identifies what is asked of the machine: it is the server's, over all components but the readiness of members.
+	// Hash identifies the state to converge to. The server computes it from all components except the readiness of members.
 	Hash []byte
-	// Revision is the SHA-256 over the names and hashes of all components. Where it alone is new, only names are answered
-	// in another way: there is nothing to converge to.
+	// Revision is the SHA-256 of all components' names and hashes. A new Revision with the same Hash changes only DNS answers.
 	Revision []byte
 	// PoolGeneration is the generation of the pool that the state was compiled from.
 	PoolGeneration uint64
-	// Wait says that what the machine serves must not be interrupted: it has no turn. It is no part of what is desired, and of
-	// neither hash.
+	// Wait means that the machine has no turn, so its services must not be interrupted. Neither hash covers it.
 	Wait    bool
 	Machine *agentv1.MachineComponent
 	Pool    *agentv1.PoolComponent
-	// Members are the slots of the own pool and of each pool that it refers to, by pool name, in order of index.
+	// Members holds the slots of the machine's pool and of each pool that it refers to, by pool name and sorted by index.
 	Members map[string][]*agentv1.Member
 	// VPN are all nodes of the machine's WireGuard network, this machine included.
 	VPN []*agentv1.VpnNode
@@ -35,7 +33,7 @@ type State struct {
 	HostCertifier HostCertifier
 	// Programs downloads helper programs, such as user-space WireGuard. It may be nil.
 	Programs Programs
-	// Initializations decides which machine initializes a service. It is nil where there is none to ask.
+	// Initializations decides which machine initializes a service. It may be nil.
 	Initializations Initializations
 }
 
@@ -45,23 +43,23 @@ type Initializations interface {
 	Initialize(context.Context, *agentv1.InitializeRequest) error
 }
 
-// Secrets answers values of secrets by name, as the state refers to them.
+// Secrets supplies the values of the secrets that a state refers to.
 type Secrets interface {
-	// Secret returns a value. An error of kind errs.Unavailable says that no server could be asked for it yet.
+	// Secret returns a value. The error is errs.Unavailable while no server is reachable.
 	Secret(ctx context.Context, name string) ([]byte, error)
 }
 
 // HostCertifier gets the machine's host keys signed by the cluster's SSH authority.
 type HostCertifier interface {
-	// CertifyHost takes public keys as lines of authorized_keys(5), and returns a certificate for each in the same form and
-	// order, and when to ask again. An error of kind errs.Unavailable says that no server could be asked yet.
+	// CertifyHost takes public keys as lines of authorized_keys(5), and returns a certificate for each in the same form and order. The
+	// error is errs.Unavailable while no server is reachable.
 	CertifyHost(ctx context.Context, keys []string) (certs []string, renewAt time.Time, err error)
 }
 
-// Programs keeps programs that the servers hand out, by hash, under /usr/local/lib/provisionr.
+// Programs stores programs from the servers under /usr/local/lib/provisionr, by hash.
 type Programs interface {
-	// Program returns the path of the program for this machine's architecture, fetched and verified if it is not here yet.
-	// An error of kind errs.Unavailable says that no server could be asked yet.
+	// Program returns the path of the program for this machine's architecture, downloading and verifying it if needed. The error is
+	// errs.Unavailable while no server is reachable.
 	Program(ctx context.Context, name string) (path string, err error)
 }
 

@@ -20,7 +20,7 @@ func invalid(format string, args ...any) error {
 
 func (s *State) validate() error {
 	for _, check := range []func() error{
-		s.validateMachine, s.validateSurroundings, s.validateMembers, s.validateVPN, s.validateSoftware, s.validateFiles, s.validateDownloads,
+		s.validateMachine, s.validateEnvironment, s.validateMembers, s.validateVPN, s.validateSoftware, s.validateFiles, s.validateDownloads,
 		s.validateGroups, s.validateUsers, s.validateSSH, s.validateFirewall, s.validateServices, s.validateKernel, s.validateDisks,
 		s.validateNetworking, s.validateWords, s.validateChecks,
 	} {
@@ -70,8 +70,8 @@ func (s *State) validateMachine() error {
 	return nil
 }
 
-// validateSurroundings checks what the machine's network and cluster have for it.
-func (s *State) validateSurroundings() error {
+// validateEnvironment checks the settings that come from the machine's network and cluster.
+func (s *State) validateEnvironment() error {
 	m := s.Machine
 	if !isWord(m.HttpProxy) || strings.ContainsAny(m.HttpProxy, `";`) {
 		return invalid("proxy address")
@@ -186,7 +186,7 @@ func isAddr(s string) bool {
 	return err == nil && a.Zone() == ""
 }
 
-// isPath reports whether s is the clean absolute path of anything but the root.
+// isPath reports whether s is a clean absolute path other than "/".
 func isPath(s string) bool {
 	return path.IsAbs(s) && path.Clean(s) == s && s != "/" && isPrintable(s)
 }

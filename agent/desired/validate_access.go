@@ -59,7 +59,7 @@ func (s *State) validateSSH() error {
 		if !isKeyword(keyword) || value == "" || !isPrintable(value) {
 			return invalid("sshd setting %q %q", keyword, value)
 		}
-		// Either would make something else of all lines after it.
+		// Both would change the meaning of the following lines.
 		if strings.EqualFold(keyword, "Match") || strings.EqualFold(keyword, "Include") {
 			return invalid("sshd setting %s", keyword)
 		}

@@ -2,8 +2,7 @@ package desired
 
 import "strings"
 
-// validateChecks checks what goes into names of proofs and to the kernel. A question that this agent does not know is no reason to
-// refuse the rest: its check does not hold.
+// validateChecks checks names and commands. An unknown type of check is accepted here and fails when it runs.
 func (s *State) validateChecks() error {
 	seen := make(map[string]bool)
 	for _, c := range s.Pool.Checks {

@@ -101,7 +101,7 @@ func (s *State) validateDisks() error {
 	return nil
 }
 
-// validateWords checks what is one word or one of a few.
+// validateWords checks names and enumerated settings.
 func (s *State) validateWords() error {
 	p := s.Pool
 	if !isTimezone(p.Timezone) || len(p.Timezone) > 64 {

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// The rules repeat what servers refuse at admission: a resource may put these strings into files and commands. They are
-// written out, because every start of the agent would compile regular expressions for longer than it reads the state.
+// These rules repeat the servers' validation, because resources put the strings into files and commands. They avoid regular
+// expressions, which would take longer to compile at each start than the state takes to read.
 
-// lowers reports whether there are only small letters, digits and some more characters in s.
+// lowers reports whether s has only lower-case letters, digits and the characters in more.
 func lowers(s, more string) bool {
 	for i := range len(s) {
 		if c := s[i]; !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || strings.IndexByte(more, c) >= 0) {
@@ -18,7 +18,7 @@ func lowers(s, more string) bool {
 	return true
 }
 
-// letters is lowers with capitals.
+// letters is like lowers, but also allows upper case.
 func letters(s, more string) bool {
 	for i := range len(s) {
 		if c := s[i] | 0x20; !(c >= 'a' && c <= 'z' || s[i] >= '0' && s[i] <= '9' || strings.IndexByte(more, s[i]) >= 0) {
@@ -28,18 +28,18 @@ func letters(s, more string) bool {
 	return true
 }
 
-// within reports whether s has from least to most bytes.
+// within reports whether the length of s is in an inclusive range.
 func within(s string, least, most int) bool { return len(s) >= least && len(s) <= most }
 
-// enclosed reports whether s begins and ends with a small letter, a digit or one of some more characters.
+// enclosed reports whether s begins and ends with a lower-case letter, a digit or a character in more.
 func enclosed(s, more string) bool {
 	return s != "" && lowers(s[:1], more) && lowers(s[len(s)-1:], more)
 }
 
-// isLabel reports whether s is a name of an object: a label of RFC 1123 section 2.1 in small letters.
+// isLabel reports whether s is an object name: a lower-case label of RFC 1123 section 2.1.
 func isLabel(s string) bool { return within(s, 1, 63) && lowers(s, "-") && enclosed(s, "") }
 
-// isHost reports whether s is a name in DNS, of labels that may have underscores, in small letters.
+// isHost reports whether s is a lower-case DNS name. Underscores are allowed.
 func isHost(s string) bool {
 	for label := range strings.SplitSeq(s, ".") {
 		if !within(label, 1, 63) || !lowers(label, "-_") || !enclosed(label, "_") {
@@ -60,7 +60,7 @@ func isUser(s string) bool {
 	return within(s, 1, 32) && lowers(s, "_-.") && s[0] != '-' && s[0] != '.' && (s[0] < '0' || s[0] > '9')
 }
 
-// isOwner reports whether s names an account or a group that may own files: packages bring some with capitals, as Debian-exim.
+// isOwner is like isUser, but allows upper case, which packages use in names such as Debian-exim.
 func isOwner(s string) bool {
 	return within(s, 1, 32) && letters(s, "_-.") && s[0] != '-' && s[0] != '.' && (s[0] < '0' || s[0] > '9')
 }

@@ -12,7 +12,7 @@ import (
 	"syscall"
 )
 
-// maxRead bounds what ReadFile takes into memory.
+// maxRead bounds the size of a file that ReadFile accepts.
 const maxRead = 64 << 20
 
 // Attributes of a written file.
@@ -29,7 +29,7 @@ type Owner struct {
 	UID, GID int
 }
 
-// Open opens the host's root directory. No path opened through it leaves it, also not by a symbolic link. The caller closes it.
+// Open opens the host's root directory, which no path or symbolic link can escape. The caller closes it.
 func (h Host) Open() (*os.Root, error) {
 	root, err := os.OpenRoot(h.Root)
 	if err != nil {
@@ -53,7 +53,7 @@ func (h Host) ReadFile(name string) ([]byte, error) {
 	return data, nil
 }
 
-// readFile reads a file that links within the root may lead to.
+// readFile is the slow path of ReadFile. It follows symbolic links within the root.
 func (h Host) readFile(name string) ([]byte, error) {
 	root, err := h.Open()
 	if err != nil {
@@ -72,8 +72,8 @@ func (h Host) readFile(name string) ([]byte, error) {
 	return data, nil
 }
 
-// WriteFile replaces the file at an absolute path in one step: a reader, or a crash, finds the old content or the new,
-// never a part. The directory must exist. A symbolic link at the path is replaced, not followed.
+// WriteFile atomically and durably replaces the file at an absolute path. The directory must exist. A symbolic link at the path is
+// replaced, not followed.
 func (h Host) WriteFile(name string, data []byte, a Attributes) error {
 	root, err := h.Open()
 	if err != nil {
@@ -93,7 +93,7 @@ func (h Host) MkdirAll(name string, mode fs.FileMode) error {
 	return root.MkdirAll(relative(name), mode)
 }
 
-// Remove removes the file at an absolute path. A file that does not exist is no error.
+// Remove removes the file at an absolute path. A missing file is not an error.
 func (h Host) Remove(name string) error {
 	root, err := h.Open()
 	if err != nil {
@@ -106,8 +106,7 @@ func (h Host) Remove(name string) error {
 	return nil
 }
 
-// Lock waits until this process alone holds the lock that the file at an absolute path stands for; the file is made with its
-// directory. A process that ends lets go of it (flock(2)).
+// Lock waits for an exclusive flock(2) on a file, creating it and its directory if needed. The lock ends with the process.
 func (h Host) Lock(name string) (release func(), err error) {
 	root, err := h.Open()
 	if err != nil {
@@ -183,7 +182,7 @@ func syncDir(root *os.Root, name string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// relative turns an absolute path into one below the root. os.Root refuses what leads out of it.
+// relative turns an absolute path into one relative to the root.
 func relative(name string) string {
 	name = strings.TrimPrefix(path.Clean("/"+name), "/")
 	if name == "" {

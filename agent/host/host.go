@@ -22,8 +22,8 @@ type Host struct {
 
 // Commands runs programs.
 type Commands interface {
-	// Run runs a command to its end. An exit code other than 0 is in Result, not an error; an error says that the
-	// command could not start, was killed at its timeout, or that ctx ended. The whole process group is killed then.
+	// Run waits for a command to finish. A non-zero exit code is not an error. An error means that the command could not start, or that
+	// its process group was killed because it timed out or ctx ended.
 	Run(ctx context.Context, c Command) (Result, error)
 }
 
@@ -36,7 +36,7 @@ type Command struct {
 	Stdin io.Reader
 	// Timeout kills the process group. Zero means 60 s.
 	Timeout time.Duration
-	// Unsynced keeps the command and its children from waiting for the disk, where the kernel can do that: the caller syncs.
+	// Unsynced turns fsync and related calls into no-ops for the command and its children, if possible. The caller must sync.
 	Unsynced bool
 }
 
@@ -57,12 +57,12 @@ type Units interface {
 	Start(ctx context.Context, name string) error
 	Stop(ctx context.Context, name string) error
 	Restart(ctx context.Context, name string) error
-	// ReloadOrRestart reloads where the unit can, else restarts.
+	// ReloadOrRestart restarts a unit only if it cannot reload.
 	ReloadOrRestart(ctx context.Context, name string) error
-	// Enable and Disable change what starts at boot, and have the unit files read again.
+	// Enable and Disable change what starts at boot. Both reload the unit files.
 	Enable(ctx context.Context, name string) error
 	Disable(ctx context.Context, name string) error
-	// Mask keeps a unit from being started at all, and Unmask allows it again. Both have the unit files read again.
+	// Mask prevents a unit from starting, and Unmask allows it again. Both reload the unit files.
 	Mask(ctx context.Context, name string) error
 	Unmask(ctx context.Context, name string) error
 	// DaemonReload reads the unit files again.
@@ -75,16 +75,15 @@ type Unit struct {
 	Load, Active, Sub, File string
 	// MainPID is the main process of a service that is active, else 0.
 	MainPID int
-	// Oneshot says that a service does its work and ends (Type in systemd.service(5)); Remains that it counts as active afterwards,
-	// until it is stopped (RemainAfterExit).
+	// Oneshot and Remains are Type=oneshot and RemainAfterExit in systemd.service(5).
 	Oneshot, Remains bool
 }
 
 // Runs reports whether the unit is up. A oneshot service that has done its work is not.
 func (u Unit) Runs() bool { return u.Active == "active" || u.Active == "reloading" }
 
-// Ended reports whether the unit has done its work, or was not asked for any yet. It did not fail.
+// Ended reports whether a oneshot service has finished successfully or has never run.
 func (u Unit) Ended() bool { return u.Oneshot && !u.Remains && u.Active == "inactive" }
 
-// Working reports whether the unit does work that ends by itself.
+// Working reports whether a oneshot service is running.
 func (u Unit) Working() bool { return u.Oneshot && u.Active == "activating" }

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sizeHint is what a read without a known size begins with: files of /proc say that they have none.
+// sizeHint is the initial buffer size for files that report a size of zero, as those in /proc do.
 const sizeHint = 1 << 10
 
-// OpenPlain opens what is at an absolute path with flags of open(2), in one step, where no symbolic link leads there
-// (RESOLVE_NO_SYMLINKS in openat2(2)): such a path cannot leave the root. It makes nothing. With unix.O_PATH and
-// unix.O_NOFOLLOW a link in the last place is opened itself. That nothing is there is fs.ErrNotExist; any other error says no
-// more than that a longer way has to be taken, as on a kernel without openat2. The caller closes the descriptor.
+// OpenPlain opens an existing file in one system call, with the flags of open(2). It refuses symbolic links (RESOLVE_NO_SYMLINKS in
+// openat2(2)), so the path cannot leave the root; O_PATH|O_NOFOLLOW opens a final link itself. The caller closes the descriptor.
+//
+// Only fs.ErrNotExist is conclusive. After any other error, as on a kernel without openat2, the caller must walk the path instead.
 func (h Host) OpenPlain(name string, flags int) (int, error) {
 	if !path.IsAbs(name) {
 		name = "/" + name
@@ -33,7 +33,7 @@ func (h Host) OpenPlain(name string, flags int) (int, error) {
 	return fd, nil
 }
 
-// StatPlain looks at what is at a path, with the errors of OpenPlain. It opens nothing that would notice.
+// StatPlain is lstat(2) with the errors of OpenPlain. It has no side effects on pipes or devices.
 func (h Host) StatPlain(name string) (syscall.Stat_t, error) {
 	var st syscall.Stat_t
 	fd, err := h.OpenPlain(name, unix.O_PATH|unix.O_NOFOLLOW)
@@ -41,7 +41,7 @@ func (h Host) StatPlain(name string) (syscall.Stat_t, error) {
 		return st, err
 	}
 	err = syscall.Fstat(fd, &st)
-	_ = syscall.Close(fd) // it has nothing to lose
+	_ = syscall.Close(fd)
 	return st, err
 }
 
@@ -95,8 +95,8 @@ func (h Host) ReadPlain(name string, most int64) ([]byte, error) {
 	return data, nil
 }
 
-// Resolve returns a path without symbolic links among its directories, which are followed as in a chroot: an absolute link stays
-// below the root. The last element is not followed. What cannot be resolved, as on a kernel without openat2, comes back as it is.
+// Resolve follows the symbolic links in a path's directories as in a chroot, but not its last element. If that fails, as on a kernel
+// without openat2, it returns the path unchanged.
 func (h Host) Resolve(name string) string {
 	root, err := unix.Open(h.Root, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -18,7 +18,7 @@ const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 const (
 	defaultTimeout = time.Minute
-	// maxOutput is how much of each output stream a Result keeps: its end.
+	// maxOutput is how many trailing bytes of each output stream a Result keeps.
 	maxOutput = 64 << 10
 	// waitDelay bounds the wait for output after the command itself ended: a daemon that it left behind may hold the pipe.
 	waitDelay = 2 * time.Second
@@ -34,8 +34,8 @@ func (p Processes) Run(ctx context.Context, c Command) (Result, error) {
 	return Result{Exit: exit, Stdout: stdout.bytes(), Stderr: stderr.bytes()}, err
 }
 
-// Stream is Run with output handed to writers as it comes. A writer that blocks holds the command back; one that fails
-// ends it. A command that a signal ended has exit 128 plus the signal, as in a shell.
+// Stream is like Run, but sends output to the writers as it arrives. A blocked writer stalls the command, and a failed one ends it.
+// The exit code after a signal is 128 plus its number, as in a shell.
 func (Processes) Stream(ctx context.Context, c Command, stdout, stderr io.Writer) (int, error) {
 	timeout := c.Timeout
 	if timeout <= 0 {

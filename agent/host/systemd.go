@@ -16,8 +16,8 @@ import (
 // (systemd-system.conf(5)), so that systemd's reason is seen before ours.
 const jobTimeout = 3 * time.Minute
 
-// Systemd is the real service manager, over the system bus or, if there is none, systemd's private socket.
-// The connection is made when it is first needed and made again when it broke. Safe for several goroutines.
+// Systemd is the real service manager, reached over the system bus or else systemd's private socket. It connects on first use and
+// reconnects as needed. It is safe for concurrent use.
 type Systemd struct {
 	host     Host
 	prefetch prefetch
@@ -26,8 +26,7 @@ type Systemd struct {
 	conn *dbus.Conn
 }
 
-// NewSystemd returns the service manager of the machine; files and commands of h serve the units that systemd generated
-// from SysV init scripts, which it cannot enable itself.
+// NewSystemd returns the machine's service manager. It uses h to enable and disable SysV init scripts, which systemd cannot do.
 func NewSystemd(h Host) *Systemd { return &Systemd{host: h} }
 
 // Close ends the connection. A later call connects again.
@@ -112,7 +111,7 @@ func (s *Systemd) template(ctx context.Context, name string) (Unit, error) {
 	return u, nil
 }
 
-// fileState says of a unit that systemd generated from an init script what systemctl would.
+// fileState maps the state of a unit generated from an init script to enabled or disabled, as systemctl does.
 func (s *Systemd) fileState(name, state string) string {
 	if script := initScript(name); state == "generated" && s.exists("/etc/init.d/"+script) {
 		state = "disabled"

@@ -27,7 +27,7 @@ func (t Timers) Arm(ctx context.Context, name string, after time.Duration, comma
 	return nil
 }
 
-// Disarm forgets a timer. One that is not there is no error.
+// Disarm cancels a timer. A missing timer is not an error.
 func (t Timers) Disarm(ctx context.Context, name string) error {
 	u, err := t.Host.Units.Unit(ctx, name+".timer")
 	if err != nil {

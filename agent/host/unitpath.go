@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// UnitForPath returns the unit of a path, as data-x.mount for /data/x with the ending mount (systemd-escape(1) with --path).
+// UnitForPath returns the unit name for a path, such as data-x.mount for "/data/x" and "mount" (systemd-escape --path).
 func UnitForPath(path, ending string) string {
 	trimmed := strings.Join(strings.FieldsFunc(path, func(r rune) bool { return r == '/' }), "/")
 	if trimmed == "" {
@@ -26,5 +26,5 @@ func UnitForPath(path, ending string) string {
 	return b.String() + "." + ending
 }
 
-// IsTemplate reports whether a unit is a template, as worker@.service: it has instances, as worker@1.service, and never runs itself.
+// IsTemplate reports whether a unit is a template, such as worker@.service. Only its instances can run.
 func IsTemplate(unit string) bool { return strings.Contains(unit, "@.") }

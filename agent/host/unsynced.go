@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startUnsynced starts a command in whose processes fsync(2), fdatasync(2), syncfs(2), sync(2) and msync(2) with MS_SYNC do
-// nothing and succeed. Where the kernel does not allow that, it starts as any other.
+// startUnsynced starts a command for which fsync, fdatasync, syncfs, sync and msync with MS_SYNC succeed without doing anything. If
+// the kernel refuses the filter, the command starts normally.
 func startUnsynced(cmd *exec.Cmd) error {
 	started := make(chan error)
 	go func() {
-		// Never unlocked: the thread, to which the filter is bound for ever, ends with the goroutine, and the runtime makes no
-		// other thread from it. The command, which it forks, keeps the filter.
+		// The filter cannot be removed, so the thread stays locked and exits with the goroutine. The runtime never clones a locked thread;
+		// only the command inherits the filter.
 		runtime.LockOSThread()
 		_ = ignoreSyncs()
 		started <- cmd.Start()
@@ -29,8 +29,8 @@ const (
 	msyncFlags   = 16 + 2*8
 )
 
-// ignoreSyncs puts a filter on the thread. It leaves no_new_privs alone, as maintainer scripts run programs that are setuid,
-// and so needs CAP_SYS_ADMIN.
+// ignoreSyncs installs a seccomp filter on the thread. It needs CAP_SYS_ADMIN because it does not set no_new_privs, which would
+// break maintainer scripts that run setuid programs.
 func ignoreSyncs() error {
 	arch, known := map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 	if !known {
@@ -41,7 +41,7 @@ func ignoreSyncs() error {
 		equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
 		ret   = unix.BPF_RET | unix.BPF_K
 	)
-	// Jumps count from the next instruction on.
+	// Jumps are relative to the next instruction.
 	filter := [...]unix.SockFilter{
 		{Code: load, K: architecture},
 		{Code: equal, K: arch, Jf: 8},

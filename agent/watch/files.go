@@ -27,8 +27,8 @@ const (
 	maxRounds = 32
 )
 
-// files watches paths by the directories that they are in: a file that is replaced is another one, and one that is missing
-// cannot be watched. Of a path whose directory is missing too, the nearest one above is watched for the next part.
+// files watches each path through its directory, because a watch on a file ends when the file is replaced, and a missing file cannot
+// be watched. If the directory is missing too, its nearest existing ancestor is watched.
 type files struct {
 	root string
 
@@ -36,7 +36,7 @@ type files struct {
 	names []string
 	// notify is nil while the source does not run.
 	notify *os.File
-	// dirs are the watched directories, by the kernel's number; several paths may lead to one.
+	// dirs holds the watched directories by watch descriptor. Several paths may lead to the same one.
 	dirs map[int32]*dir
 	// pinned holds the watched directories in /proc open. Otherwise the kernel may evict one from its cache and create a new
 	// inode at the next lookup, which silently ends the watch.
@@ -47,7 +47,7 @@ type files struct {
 type dir struct {
 	// entries maps each entry to the names to report; "" matches every entry.
 	entries map[string][]string
-	// steps are entries that lead to a directory that is missing yet.
+	// steps are entries on the way to a missing directory.
 	steps map[string]bool
 }
 
@@ -67,7 +67,7 @@ func (f *files) run(ctx context.Context, t sink) error {
 	if err != nil {
 		return fmt.Errorf("cannot watch files: %w", os.NewSyscallError("inotify_init1", err))
 	}
-	// The runtime's poller waits for it: no thread does.
+	// A non-blocking file uses the runtime's poller instead of a thread.
 	notify := os.NewFile(uintptr(fd), "inotify")
 	stop := context.AfterFunc(ctx, func() { _ = notify.Close() })
 	defer stop()
@@ -83,7 +83,7 @@ func (f *files) run(ctx context.Context, t sink) error {
 		f.mu.Unlock()
 		_ = notify.Close()
 	}()
-	t.lost() // whatever happened before
+	t.lost() // earlier events were missed
 	buf := make([]byte, readSize/4)
 	for {
 		n, err := notify.Read(buf)
@@ -100,12 +100,12 @@ func (f *files) run(ctx context.Context, t sink) error {
 	}
 }
 
-// handle takes what the kernel wrote, as in inotify(7), and returns whom it is about.
+// handle decodes inotify(7) events and returns the affected names.
 func (f *files) handle(b []byte) (names []string, lost bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	again := false
-	tell := func(more []string) {
+	add := func(more []string) {
 		for _, name := range more {
 			if !slices.Contains(names, name) {
 				names = append(names, name)
@@ -131,7 +131,7 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 		}
 		if mask&(unix.IN_DELETE_SELF|unix.IN_MOVE_SELF|unix.IN_IGNORED) != 0 {
 			for _, all := range d.entries {
-				tell(all)
+				add(all)
 			}
 			again = true
 			if mask&unix.IN_IGNORED != 0 {
@@ -139,10 +139,10 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 			}
 			continue
 		}
-		tell(d.entries[""])
+		add(d.entries[""])
 		if entry != "" {
-			tell(d.entries[entry])
-			// A directory that came may hold what comes next, and one that went held what was watched.
+			add(d.entries[entry])
+			// Creating or removing a directory changes where the watches belong.
 			again = again || d.steps[entry] || len(d.entries[entry]) > 0 && mask&(unix.IN_ISDIR|unix.IN_CREATE|unix.IN_MOVED_TO) != 0
 		}
 	}
@@ -163,7 +163,7 @@ func (f *files) placeWatches() bool {
 	return false
 }
 
-// placeOnce reports whether a directory was watched that was not before.
+// placeOnce updates the watches and reports whether another round is needed.
 func (f *files) placeOnce() (more bool) {
 	wanted := make(map[string]*dir)
 	at := func(path, entry, name string, step bool) {
@@ -228,8 +228,8 @@ func (f *files) pin(wanted map[string]*dir) {
 	}
 }
 
-// locate finds the directories by which a path is watched: its own, or the nearest above; itself where it is one; and that of
-// what it links to.
+// locate calls at for each directory to watch for a path: its nearest existing ancestor, the path itself if it is a directory, and
+// the target's directory if it is a link.
 func (f *files) locate(path, name string, at func(dir, entry, name string, step bool)) {
 	parent, entry, step := filepath.Dir(path), filepath.Base(path), false
 	for !isDir(parent) && len(parent) > len(f.root) {
@@ -271,7 +271,7 @@ func addWatch(notify *os.File, path string) (wd int32, err error) {
 	return wd, err
 }
 
-// removeWatch may fail for a directory that is gone, whose watch is gone with it.
+// removeWatch ignores errors: the kernel has already removed the watch of a deleted directory.
 func removeWatch(notify *os.File, wd int32) {
 	if raw, err := notify.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _, _ = unix.InotifyRmWatch(int(fd), uint32(wd)) })

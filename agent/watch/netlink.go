@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listen hands each message of netlink groups to handle until ctx ends: type and body, which is only valid within the call.
-// Where the kernel dropped some it says lost.
+// listen calls handle for each message to the netlink groups until ctx ends, and lost if messages were dropped. The body is valid
+// only during the call.
 func listen(ctx context.Context, protocol int, groups uint32, lost func(), handle func(kind uint16, body []byte)) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, protocol)
 	if err != nil {
@@ -27,7 +27,7 @@ func listen(ctx context.Context, protocol int, groups uint32, lost func(), handl
 	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: groups}); err != nil {
 		return fmt.Errorf("cannot join netlink groups: %w", os.NewSyscallError("bind", err))
 	}
-	lost() // whatever happened before
+	lost() // earlier events were missed
 	buf := make([]byte, readSize)
 	for {
 		n, err := socket.Read(buf)
@@ -38,7 +38,7 @@ func listen(ctx context.Context, protocol int, groups uint32, lost func(), handl
 		case err != nil:
 			return fmt.Errorf("cannot read netlink: %w", err)
 		case n == len(buf):
-			lost() // cut off
+			lost() // truncated
 		}
 		for b := buf[:n]; len(b) >= unix.SizeofNlMsghdr; {
 			size := int(binary.NativeEndian.Uint32(b))
@@ -52,7 +52,7 @@ func listen(ctx context.Context, protocol int, groups uint32, lost func(), handl
 	}
 }
 
-// families are the names that nft(8) has for what the kernel counts (linux/netfilter.h).
+// families maps the protocol families of linux/netfilter.h to their names in nft(8).
 var families = map[byte]string{
 	unix.NFPROTO_INET: "inet", unix.NFPROTO_IPV4: "ip", unix.NFPROTO_IPV6: "ip6", unix.NFPROTO_ARP: "arp", unix.NFPROTO_BRIDGE: "bridge", unix.NFPROTO_NETDEV: "netdev",
 }
@@ -85,9 +85,8 @@ func (w *tables) wants(name string) bool {
 	return slices.Contains(w.names, name)
 }
 
-// tableOf returns the table that a message of nftables is about, or "". In all messages about a table, a chain, a rule, a set
-// or its elements the table is the first kind of attribute, behind a header of four bytes that begins with the family
-// (linux/netfilter/nf_tables.h); those about a generation have a number there.
+// tableOf returns the table that an nftables message is about, or "". The body has a four-byte header that starts with the family.
+// Attribute 1 is the table's name, except in generation messages (linux/netfilter/nf_tables.h).
 func tableOf(kind uint16, body []byte) string {
 	const header, attribute, tableName = 4, 4, 1
 	if kind>>8 != unix.NFNL_SUBSYS_NFTABLES || kind&0xff == unix.NFT_MSG_NEWGEN || len(body) < header {

@@ -21,9 +21,9 @@ const (
 	unitsPath  = "/org/freedesktop/systemd1/unit/"
 	// maxRules bounds the match rules; a connection may have 512 (dbus-daemon(1)). With more units, signals are filtered here.
 	maxRules = 256
-	// signalQueue is how many signals wait in order; what comes beyond waits beside, and costs more.
+	// signalQueue is the channel's capacity. Beyond it, the D-Bus library delivers signals out of order and at a higher cost.
 	signalQueue = 256
-	// busTimeout bounds a call: who sets what is watched waits for it.
+	// busTimeout bounds a D-Bus call, during which Set blocks.
 	busTimeout = 5 * time.Second
 )
 
@@ -51,7 +51,7 @@ type units struct {
 	lastValues map[dbus.ObjectPath]map[string]string
 	rules      []string
 	bus        bus
-	// broken holds why the rules could not be changed.
+	// broken receives the error if the rules cannot be changed.
 	broken chan error
 }
 
@@ -78,7 +78,7 @@ func (u *units) set(names []string) {
 	}
 }
 
-// wanted are the rules for the present names.
+// wanted returns the match rules for the current names.
 func (u *units) wanted() []string {
 	rules := []string{"type='signal',sender='org.freedesktop.systemd1',interface='" + manager + "',member='UnitFilesChanged'"}
 	const changed = "type='signal',sender='org.freedesktop.systemd1',interface='" + properties + "',member='PropertiesChanged',arg0='" + unitKind + "'"
@@ -134,7 +134,7 @@ func (u *units) run(ctx context.Context, t sink) error {
 	if err != nil {
 		return err
 	}
-	t.lost() // whatever happened before
+	t.lost() // earlier events were missed
 	for {
 		select {
 		case <-ctx.Done():
@@ -184,17 +184,17 @@ func (u *units) propertyChanged(s *dbus.Signal) bool {
 		before = make(map[string]string, len(watchedProperties))
 		u.lastValues[s.Path] = before
 	}
-	news := false
+	changed := false
 	for _, name := range watchedProperties {
 		if slices.Contains(names, name) {
 			delete(before, name)
-			news = true
+			changed = true
 		} else if value, ok := values[name]; ok && before[name] != value.String() {
 			before[name] = value.String()
-			news = true
+			changed = true
 		}
 	}
-	return news
+	return changed
 }
 
 // systemBus is the real bus.
@@ -239,7 +239,7 @@ func (b *systemBus) subscribe(ctx context.Context) (<-chan *dbus.Signal, error) 
 
 func (b *systemBus) close() { _ = b.conn.Close() }
 
-// directBus is a connection to systemd without a bus between: all signals come, without rules.
+// directBus is a direct connection to systemd, which sends all signals and has no match rules.
 type directBus struct{ systemBus }
 
 func (*directBus) match(string) error   { return nil }

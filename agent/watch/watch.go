@@ -13,7 +13,7 @@ import (
 const (
 	firstRetry = time.Second
 	lastRetry  = time.Minute
-	// readSize is the buffer of a source: the largest message of netlink(7) that the kernel sends to groups is half of it.
+	// readSize is a source's buffer size: twice the largest multicast message in netlink(7).
 	readSize = 32 << 10
 )
 
@@ -21,15 +21,15 @@ const (
 type Config struct {
 	// Root is the directory that all paths are below. Default: "/".
 	Root string
-	// Touch is called with the triggers that something happened to. It must return soon. Required.
+	// Touch is called with the triggers that fired. It must not block. Required.
 	Touch func(...converge.Trigger)
 	// Lost is called when events may have been missed, so everything must be checked. Required.
 	Lost func()
-	// Logger of sources that end. Required.
+	// Logger logs failures of sources. Required.
 	Logger *slog.Logger
 }
 
-// Status is what is known of one source.
+// Status describes one event source.
 type Status struct {
 	Source string `json:"source"`
 	// Watched is how many names it watches.
@@ -56,7 +56,7 @@ type sink struct {
 	lost func()
 }
 
-// Watcher watches what it was set to. Its methods are safe for several goroutines.
+// Watcher watches a set of triggers. It is safe for concurrent use.
 type Watcher struct {
 	config  Config
 	sources map[converge.TriggerKind]source
@@ -65,13 +65,13 @@ type Watcher struct {
 	states map[converge.TriggerKind]*state
 }
 
-// state of one source. Needed is signalled when it is first wanted.
+// state is the state of one source. needed is signalled when it has something to watch.
 type state struct {
 	Status
 	needed chan struct{}
 }
 
-// New returns a Watcher of nothing.
+// New returns a Watcher without triggers.
 func New(c Config) (*Watcher, error) {
 	if c.Touch == nil || c.Lost == nil || c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot make watcher: a required field is missing")
@@ -109,7 +109,7 @@ func (w *Watcher) Set(triggers []converge.Trigger) {
 	}
 }
 
-// Status returns that of each source.
+// Status returns the status of each source.
 func (w *Watcher) Status() []Status {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,7 +120,7 @@ func (w *Watcher) Status() []Status {
 	return all
 }
 
-// Run watches until ctx ends, and returns nil then. A source starts when something of it is first watched.
+// Run watches until ctx ends, and then returns nil. Each source starts with its first trigger.
 func (w *Watcher) Run(ctx context.Context) error {
 	var sources sync.WaitGroup
 	for kind, source := range w.sources {
@@ -130,7 +130,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// superviseSource runs a source, again with back-off when it ends.
+// superviseSource runs a source and restarts it with a back-off.
 func (w *Watcher) superviseSource(ctx context.Context, kind converge.TriggerKind, source source) {
 	s := w.states[kind]
 	select {

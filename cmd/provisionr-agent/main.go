@@ -1,12 +1,12 @@
-// Command provisionr-agent keeps one machine as its pool says, and proves that it is.
+// Command provisionr-agent keeps one machine in its desired state and proves the result.
 //
 // Started without arguments, as by systemd, it joins its cluster and converges until it gets SIGTERM. Its log goes to
 // standard error. Three commands are for people on the machine:
 //
 //	provisionr-agent status   prints the last run and the newest proofs
-//	provisionr-agent check    compares the machine with its desired state, changes nothing; exit 2 where it differs
-//	provisionr-agent undo     takes back a change, or an upgrade of the agent, that is not confirmed yet; watchdogs run it,
-//	                         and with boot the agent's unit does while an upgrade is not
+//	provisionr-agent check    compares the machine with its desired state, changes nothing; exits with 2 if it differs
+//	provisionr-agent undo     rolls back an unconfirmed change or upgrade; watchdog timers run it, and the agent's unit runs
+//	                          "undo boot" during an upgrade
 //
 // The agent sets GOMAXPROCS itself, so the runtime's tracking of cgroup limits would only slow its start.
 //
@@ -43,9 +43,9 @@ const (
 )
 
 const (
-	// maxProcs bounds the threads that run Go code: the agent must not compete with what the machine is for.
+	// maxProcs bounds the threads that run Go code: the agent must not compete with the machine's workload.
 	maxProcs = 2
-	// gcPercent and memoryLimit trade CPU time, of which an idle agent uses next to none, for memory.
+	// gcPercent and memoryLimit trade CPU time for memory, since an idle agent allocates little.
 	gcPercent   = 40
 	memoryLimit = 16 << 20
 )

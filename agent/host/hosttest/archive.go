@@ -21,10 +21,10 @@ type Archive struct {
 	indices  map[string]*bytes.Buffer
 }
 
-// Suite is that of every Archive.
+// Suite is the suite of every Archive.
 const Suite = "stable"
 
-// NewArchive returns an archive without a package, which is not published yet. It needs gpg.
+// NewArchive returns an empty, unpublished archive. It needs gpg.
 func NewArchive(t testing.TB, dir string) *Archive {
 	t.Helper()
 	a := &Archive{TB: t, Dir: dir, home: t.TempDir(), indices: make(map[string]*bytes.Buffer)}
@@ -47,7 +47,7 @@ func (a *Archive) run(name string, args ...string) string {
 	return string(out)
 }
 
-// Add makes a package of a component. Fields are further lines of its control file; scripts are maintainer scripts by name.
+// Add builds a package in a component. Fields are extra lines for its control file; scripts are maintainer scripts by name.
 func (a *Archive) Add(component, name, version, fields string, scripts map[string]string) {
 	a.Helper()
 	tree := a.TempDir()
@@ -74,7 +74,7 @@ func (a *Archive) Add(component, name, version, fields string, scripts map[strin
 	fmt.Fprintf(a.indices[component], "%sFilename: %s\nSize: %d\nSHA256: %x\n\n", control, deb, len(content), sha256.Sum256(content))
 }
 
-// Publish signs what the archive has.
+// Publish writes and signs the archive's indexes.
 func (a *Archive) Publish() {
 	a.Helper()
 	var components []string

@@ -44,7 +44,7 @@ func (c *Commands) Answer(prefix, stdout string) {
 	c.On(prefix, func(Call) (host.Result, error) { return host.Result{Stdout: []byte(stdout)}, nil })
 }
 
-// Fail is On with an exit code and what the command says on stderr.
+// Fail is On with a constant exit code and stderr.
 func (c *Commands) Fail(prefix string, exit int, stderr string) {
 	c.On(prefix, func(Call) (host.Result, error) { return host.Result{Exit: exit, Stderr: []byte(stderr)}, nil })
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// Debian returns a machine with no package, no source and no key, on which the real apt-get and dpkg of this one run. It
-// needs root, and is gone with the test.
+// Debian returns a temporary machine without packages, sources or keys that runs this host's apt-get and dpkg. It needs root.
 func Debian(t testing.TB) host.Host {
 	t.Helper()
 	dir := t.TempDir()

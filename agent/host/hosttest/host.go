@@ -16,7 +16,7 @@ func New(t testing.TB) (host.Host, *Commands, *Units) {
 	return host.Host{Root: t.TempDir(), Commands: c, Units: u}, c, u
 }
 
-// Write makes a file below the host's root, and the directories that it is in.
+// Write creates a file and its parent directories below the host's root.
 func Write(t testing.TB, h host.Host, name, content string) {
 	t.Helper()
 	on := filepath.Join(h.Root, name)

@@ -27,7 +27,7 @@ func (u *Units) Set(name string, unit host.Unit) {
 	u.units[name] = unit
 }
 
-// Fail makes an action on a unit answer err: "start nginx.service", or "daemon-reload". A nil err ends that.
+// Fail makes an action, such as "start nginx.service" or "daemon-reload", return err. A nil err clears the failure.
 func (u *Units) Fail(action string, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -58,7 +58,7 @@ func (u *Units) Unit(_ context.Context, name string) (host.Unit, error) {
 	return host.Unit{Load: "not-found", Active: "inactive", Sub: "dead"}, nil
 }
 
-// Prefetch implements host.Units: answers here take no time.
+// Prefetch implements host.Units.
 func (u *Units) Prefetch(...string) {}
 
 // Start implements host.Units.

@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// contents makes what files hold from a desired state.
+// contents produces the contents of files from a desired state.
 type contents struct {
 	data      tmpl.Data
 	secrets   desired.Secrets
@@ -51,7 +51,7 @@ func membersOf(s *desired.State, pool string) (list []tmpl.Member) {
 	return list
 }
 
-// of returns the content of a file, and which secrets it is made of.
+// of returns a file's content and a label naming the secrets in it.
 func (c *contents) of(ctx context.Context, f *agentv1.File) (content []byte, secret string, err error) {
 	switch source := f.Source.(type) {
 	case *agentv1.File_Content:
@@ -85,10 +85,10 @@ func (c *contents) render(ctx context.Context, path, template string) ([]byte, s
 	content, err := tmpl.Render(template, data)
 	switch {
 	case failed != nil:
-		// The template is as it should be: what is said is why the secret is not here.
+		// Report why the secret is unavailable; the template is not at fault.
 		return nil, "", wrap(failed, "cannot render the template of %s", path)
 	case err != nil && len(used) > 0:
-		// An error of a template may quote the values that it works on.
+		// A template's error may quote secret values.
 		return nil, "", errs.New(errs.Invalid, "cannot render the template of %s: it fails after it asked for %s", path, c.label(used...))
 	case err != nil:
 		return nil, "", errs.New(errs.Invalid, "cannot render the template of %s: %w", path, err)
@@ -103,7 +103,7 @@ func (c *contents) secret(ctx context.Context, name string) ([]byte, error) {
 	return c.secrets.Secret(ctx, name)
 }
 
-// label names secrets for people, without anything of their values.
+// label names secrets and their revisions, without their values.
 func (c *contents) label(names ...string) string {
 	var parts []string
 	for _, name := range names {
@@ -112,7 +112,7 @@ func (c *contents) label(names ...string) string {
 	return strings.Join(parts, ", ")
 }
 
-// wrap says what failed for an error, and keeps its kind and hint.
+// wrap adds context to an error and keeps its kind and hint.
 func wrap(err error, format string, args ...any) error {
 	return errs.New(errs.KindOf(err), "%s: %w", fmt.Sprintf(format, args...), err).WithHint("%s", errs.HintOf(err))
 }

@@ -17,7 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// New returns one resource for each file of the pool, and for each that it has no more. A template that cannot be rendered is an error of its resource.
+// New returns a resource for each file in the manifest and for each that was removed from it.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	files := make(map[string]*file)
@@ -87,18 +87,17 @@ type file struct {
 	all []*agentv1.File
 	// files are their resources, by path.
 	files map[string]*file
-	// pool has the services that may be restarted for it.
+	// pool has the services that a change may restart.
 	pool  *starts.Pool
 	notes *notes
-	// made says that want has its content.
-	made bool
+	// rendered means that want has its content.
+	rendered bool
 }
 
 // Name implements converge.Resource.
 func (f *file) Name() string { return "file/" + f.want.Path }
 
-// After implements converge.Ordered: packages and accounts make the owners and directories, and a package's own version of
-// a file is replaced after it was unpacked.
+// After implements converge.Ordered. Packages and accounts create owners, directories and the originals of files.
 func (f *file) After() []string {
 	return append([]string{"package", "group", "user"}, f.before...)
 }
@@ -114,7 +113,7 @@ func (f *file) Check(ctx context.Context) (converge.Diff, error) {
 		text, err := conffile.CheckAbsent(f.host, f.want.Path)
 		return converge.Diff{Text: text}, err
 	}
-	if err := f.fill(ctx); err != nil {
+	if err := f.render(ctx); err != nil {
 		return converge.Diff{}, err
 	}
 	if err := f.resolve(); err != nil {
@@ -145,7 +144,7 @@ func (f *file) Apply(ctx context.Context) error {
 		}
 		return conffile.Apply(f.host, &f.want)
 	}
-	if err := f.fill(ctx); err != nil {
+	if err := f.render(ctx); err != nil {
 		return err
 	}
 	if err := f.resolve(); err != nil {
@@ -154,7 +153,7 @@ func (f *file) Apply(ctx context.Context) error {
 	if err := f.recordPendingWrite(); err != nil {
 		return err
 	}
-	if err := f.notes.way(f.want.Path); err != nil {
+	if err := f.notes.recordParents(f.want.Path); err != nil {
 		return err
 	}
 	if err := f.makeParents(); err != nil {
@@ -187,7 +186,7 @@ const maxRemoved = 1 << 20
 func (f *file) keepSmall() error {
 	st, err := conffile.Stat(f.host, f.want.Path)
 	if err != nil || st.Mode&syscall.S_IFMT == syscall.S_IFDIR || st.Size > maxRemoved {
-		return nil // Apply says what is wrong
+		return nil // Apply reports the error
 	}
 	for dir := path.Dir(f.want.Path); dir != "/"; dir = path.Dir(dir) {
 		if _, err := conffile.Before(f.host, dir); errors.Is(err, fs.ErrNotExist) {
@@ -200,15 +199,15 @@ func (f *file) keepSmall() error {
 	return f.notes.set(f.want.Path, true)
 }
 
-// fill makes the content once. What could not be made, as while no server can be asked for a secret, is tried again.
-func (f *file) fill(ctx context.Context) error {
-	if f.made {
+// render produces the content once. After a failure, such as an unavailable secret, the next call tries again.
+func (f *file) render(ctx context.Context) error {
+	if f.rendered {
 		return nil
 	}
 	content, secret, err := f.contents.of(ctx, f.spec)
 	if err != nil {
 		return err
 	}
-	f.want.Content, f.want.Secret, f.made = content, secret, true
+	f.want.Content, f.want.Secret, f.rendered = content, secret, true
 	return nil
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
 
-// Interrupts implements converge.Interrupting: services that run are restarted for what the file will hold, unless that is what
-// they were started with. A file waits with the others of its services, also where the one that runs is not its own: a service that
-// is down must not be started on half of a change.
+// Interrupts implements converge.Interrupting. Running services are restarted unless they were started with the new content. A file
+// also waits if another file of its services does, so that a stopped service never starts with half of a change.
 func (f *file) Interrupts(ctx context.Context) (string, error) {
 	return f.interrupts(ctx, map[string]bool{})
 }
@@ -30,8 +29,8 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 	}
 	for _, path := range with {
 		other := f.files[path]
-		// One that cannot be made says so itself.
-		if other == nil || seen[path] || !other.want.Absent && other.fill(ctx) != nil {
+		// A file that cannot be rendered reports that in its own check.
+		if other == nil || seen[path] || !other.want.Absent && other.render(ctx) != nil {
 			continue
 		}
 		if what, err := other.interrupts(ctx, seen); what != "" || err != nil {
@@ -41,7 +40,7 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 	return "", nil
 }
 
-// sum returns the hash of what will be read at the path, or "" where no service is restarted for it.
+// sum returns the hash of the path's future content, or "" if no service restarts on it.
 func (f *file) sum() (string, error) {
 	switch target := f.spec.GetLink(); {
 	case !f.pool.Watches(f.want.Path):

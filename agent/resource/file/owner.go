@@ -16,7 +16,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// resolve looks up owner and mode. What is not given is that of what was there before us.
+// resolve looks up the owner and mode. Those that the manifest omits come from the original file.
 func (f *file) resolve() error {
 	db, err := f.accounts.Load()
 	if err != nil {
@@ -53,7 +53,7 @@ func (f *file) resolve() error {
 	return nil
 }
 
-// ownerOf looks up the owner of something new: root, where none is given.
+// ownerOf looks up the owner for a new file, which defaults to root.
 func ownerOf(db *accounts.DB, f *agentv1.File) (host.Owner, error) {
 	user, group := cmp.Or(f.Owner, "root"), cmp.Or(f.Group, "root")
 	uid, ok := db.UID(user)
@@ -72,8 +72,8 @@ func notFound(path, what, name string) error {
 		WithHint("list the %s %q under users or groups, or the package that creates it under packages", what, name)
 }
 
-// makeParents makes the directories on the way that are missing. One in which the manifest has files of one owner alone is that
-// owner's, who else could not work with them; any other is root's.
+// makeParents creates each missing parent directory whose entries in the manifest all have one owner, and gives it to that owner.
+// The others are created for root.
 func (f *file) makeParents() error {
 	if cmp.Or(f.spec.Owner, "root") == "root" {
 		return nil
@@ -95,8 +95,7 @@ func (f *file) makeParents() error {
 	return nil
 }
 
-// Adopt notes, once, that the files of a desired state are ours, which an agent that kept no notes made; it is nil on a machine
-// that had none.
+// Adopt runs once and marks the originals of s's files as unknown, since earlier agents kept no backups. On a new machine s is nil.
 func Adopt(s *desired.State, h *host.Host) error {
 	if conffile.Exists(h, conffile.KeptDir) {
 		return nil

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// bootstrapPath and identityPath have the places of servers that this machine was given: at first, and with each session.
+	// bootstrapPath lists the servers' initial endpoints, and identityPath those from the latest session.
 	bootstrapPath = "/etc/provisionr/bootstrap.json"
 	identityPath  = conffile.StateDir + "/identity/state.json"
 
@@ -28,10 +28,10 @@ const (
 	dnsPort = 53
 )
 
-// serverPorts are what machines ask of servers: programs and beacons, sessions.
+// serverPorts are the servers' ports for downloads, boot beacons and sessions.
 var serverPorts = []*agentv1.PortRange{{First: port.API, Last: port.Agents}}
 
-// agentPorts are what agents ask of each other: the greeting, and the port that no firewall lets through.
+// agentPorts are the ports that agents probe on each other: the greeting and the canary.
 var agentPorts = []*agentv1.PortRange{{First: port.Greeting, Last: port.Canary}}
 
 const outputHead = `	chain output {
@@ -44,14 +44,14 @@ const outputHead = `	chain output {
 		udp sport 546 udp dport 547 accept comment "dhcp6"
 `
 
-// outputTail refuses with a word, so that programs fail at once and say why.
+// outputTail rejects instead of dropping, so that programs fail at once with a clear error.
 const outputTail = `		counter name "out-refused" reject with icmpx type admin-prohibited
 	}
 `
 
 // exits are outbound destinations found on the machine itself, in addition to those in its desired state.
 type exits struct {
-	// upstreams are the name servers that it had before ours.
+	// upstreams are the machine's original DNS servers.
 	upstreams []string
 	// servers are host:port of our servers.
 	servers []string
@@ -61,7 +61,7 @@ func (e exits) equal(o exits) bool {
 	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers)
 }
 
-// readExits asks the machine's files.
+// readExits reads the destinations from the agent's files.
 func readExits(h *host.Host) (exits, error) {
 	var e exits
 	upstreams, err := conffile.Read(h, conffile.UpstreamsPath, maxRecord)
@@ -91,7 +91,7 @@ func readExits(h *host.Host) (exits, error) {
 func (w *writer) output(e exits) error {
 	w.counter("out-refused")
 	w.chains.WriteString(outputHead)
-	if err := w.needed(e); err != nil {
+	if err := w.management(e); err != nil {
 		return err
 	}
 	for i, r := range w.state.Pool.Firewall.Egress {
@@ -103,26 +103,26 @@ func (w *writer) output(e exits) error {
 	return nil
 }
 
-// needed writes what is allowed whatever the rules say.
-func (w *writer) needed(e exits) error {
+// management writes the rules that are needed to manage the machine, whatever the manifest says.
+func (w *writer) management(e exits) error {
 	m := w.state.Machine
 	rules := []*agentv1.FirewallRule{
 		{Name: "servers", Protocol: "tcp", Ports: serverPorts, Cidrs: m.GetServerRanges()},
 		{Name: "agents", Protocol: "tcp", Ports: agentPorts, Pools: []string{m.GetPool()}},
 	}
-	for _, place := range e.servers {
-		rules = append(rules, to("servers", place, "tcp"))
+	for _, endpoint := range e.servers {
+		rules = append(rules, endpointRule("servers", endpoint, "tcp"))
 	}
-	for _, place := range m.GetDnsServers() {
-		rules = append(rules, to("dns", place, "udp"), to("dns", place, "tcp"))
+	for _, endpoint := range m.GetDnsServers() {
+		rules = append(rules, endpointRule("dns", endpoint, "udp"), endpointRule("dns", endpoint, "tcp"))
 	}
 	times := m.GetNtpServers()
 	if len(times) == 0 || len(m.GetNtpPools()) > 0 {
-		// A pool's servers change, and so may those of the distribution.
+		// The addresses of NTP pools and of the distribution's default servers change.
 		times = append(slices.Clone(times), "any.invalid")
 	}
 	for _, server := range times {
-		rules = append(rules, to("time", net.JoinHostPort(server, strconv.Itoa(ntpPort)), "udp"))
+		rules = append(rules, endpointRule("time", net.JoinHostPort(server, strconv.Itoa(ntpPort)), "udp"))
 	}
 	if proxy, err := url.Parse(m.GetHttpProxy()); err == nil && proxy.Hostname() != "" {
 		port := proxy.Port()
@@ -132,7 +132,7 @@ func (w *writer) needed(e exits) error {
 		if port == "" {
 			port = "80"
 		}
-		rules = append(rules, to("proxy", net.JoinHostPort(proxy.Hostname(), port), "tcp"))
+		rules = append(rules, endpointRule("proxy", net.JoinHostPort(proxy.Hostname(), port), "tcp"))
 	}
 	for i, r := range rules {
 		if r == nil || slices.Contains(r.Pools, "") {
@@ -156,9 +156,9 @@ func (w *writer) needed(e exits) error {
 	return nil
 }
 
-// to is a rule for one place: for its address, or, where it is a name, for its port everywhere. It is nil for what is no place.
-func to(name, place, protocol string) *agentv1.FirewallRule {
-	hostname, port, err := net.SplitHostPort(place)
+// endpointRule allows one host:port. For a host name it allows the port on all addresses. It returns nil for an invalid endpoint.
+func endpointRule(name, endpoint, protocol string) *agentv1.FirewallRule {
+	hostname, port, err := net.SplitHostPort(endpoint)
 	if err != nil {
 		return nil
 	}

@@ -56,7 +56,7 @@ type firewall struct {
 	host    *host.Host
 	state   *desired.State
 	enabled bool
-	// rules are those of the last render, which exits went into.
+	// rules is the result of the last render, and exits its input.
 	rules  *ruleset
 	exits  exits
 	policy string
@@ -69,10 +69,10 @@ type firewall struct {
 // Name implements converge.Resource.
 func (f *firewall) Name() string { return "firewall/nftables" }
 
-// After implements converge.Ordered: a package brings nft, the resolver records the servers that egress rules let through.
+// After implements converge.Ordered. A package provides nft, and the resolver records the DNS servers that egress rules allow.
 func (f *firewall) After() []string { return []string{"package", "resolver"} }
 
-// Regardless implements converge.Protecting: with nft there, the machine is not left open for a package that is refused.
+// Regardless implements converge.Protecting. A failed package must not leave the machine open.
 func (f *firewall) Regardless() []string { return f.After() }
 
 // Triggers implements converge.Triggered.
@@ -144,7 +144,7 @@ func (f *firewall) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
 }
 
-// checkFile shows how the rules change although others may not read them: the administrators who see a diff may.
+// checkFile compares one file. Its diff shows the rules although their file is private, because only operators see diffs.
 func (f *firewall) checkFile(i int) (string, error) {
 	file := &f.files[i]
 	d, err := conffile.Check(f.host, file, &f.seen[i])
@@ -163,9 +163,9 @@ func (f *firewall) checkFile(i int) (string, error) {
 
 // change is what has to be done to the table in the kernel.
 type change struct {
-	// diff is for people, empty where the table is as desired.
+	// diff is empty if the table is as desired.
 	diff string
-	// script makes only members come and go; without it the table is replaced.
+	// script only adds and deletes members. If it is empty, the table is replaced.
 	script string
 }
 
@@ -176,7 +176,7 @@ func (f *firewall) checkKernel() (change, error) {
 		if err == nil && now != nil {
 			return change{diff: "table inet " + table + ": exists, wanted absent"}, nil
 		}
-		return change{}, nil // a kernel that cannot even be asked has no table
+		return change{}, nil // a kernel without nftables has no table
 	}
 	if err != nil {
 		return change{}, err
@@ -203,7 +203,7 @@ func (f *firewall) Apply(ctx context.Context) error {
 		return err
 	}
 	if !f.enabled {
-		return f.off(ctx)
+		return f.disable(ctx)
 	}
 	c, err := f.checkKernel()
 	if err != nil {
@@ -218,13 +218,13 @@ func (f *firewall) Apply(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The files come after nft took the rules: what is loaded at boot has been loaded before.
+	// Write the files last, so that a boot loads only rules that nft has accepted.
 	for i := range f.files {
 		if err := conffile.Apply(f.host, &f.files[i]); err != nil {
 			return err
 		}
 	}
-	// The unit is for boots: systemd reads it then, and need not read all units now, at each change of a pool's membership.
+	// The unit runs only at boot, so no daemon-reload is needed for each change of membership.
 	u, err := f.host.Units.Unit(ctx, unit)
 	if err != nil || u.File == "enabled" {
 		return err
@@ -232,7 +232,7 @@ func (f *firewall) Apply(ctx context.Context) error {
 	return f.host.Units.Enable(ctx, unit)
 }
 
-// load replaces the table and records what it became.
+// load replaces the table and records its fingerprint.
 func (f *firewall) load(ctx context.Context) error {
 	if err := f.nft(ctx, f.rules.text(true)); err != nil {
 		return err
@@ -247,8 +247,8 @@ func (f *firewall) load(ctx context.Context) error {
 	return writeRecord(f.host, record{Rules: f.policy, Kernel: now.fingerprint})
 }
 
-// off removes our table and what would load it.
-func (f *firewall) off(ctx context.Context) error {
+// disable removes our table and its boot unit.
+func (f *firewall) disable(ctx context.Context) error {
 	u, err := f.host.Units.Unit(ctx, unit)
 	if err != nil {
 		return err

@@ -17,10 +17,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// sshPort is what an administrator comes in by when all else fails.
+// sshPort must stay reachable, as the administrator's last resort.
 const sshPort = port.SSH
 
-// Guard implements converge.Guarded. Machines that join or leave a pool are no new policy.
+// Guard implements converge.Guarded. A change of pool membership does not change the fingerprint.
 func (f *firewall) Guard() converge.Guard {
 	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{sshPort}}
 	if f.enabled {
@@ -32,8 +32,8 @@ func (f *firewall) Guard() converge.Guard {
 	return g
 }
 
-// Admits implements confirm.Admitter: whom no rule allows in is kept out on purpose. Whom one allows and another drops is a
-// contradiction, which the change has to prove harmless.
+// Admits implements confirm.Admitter. It ignores drop rules: a source that no rule allows is excluded on purpose, but one that is
+// both allowed and dropped may be a mistake, so the change needs confirmation.
 func (f *firewall) Admits(port uint16, source netip.Addr) bool {
 	return !f.enabled || slices.ContainsFunc(f.state.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
 		return !r.Drop && r.Protocol == "tcp" && f.isSource(r, source) && slices.ContainsFunc(r.Ports, func(p *agentv1.PortRange) bool {
@@ -64,7 +64,7 @@ func (f *firewall) isSource(r *agentv1.FirewallRule, source netip.Addr) bool {
 	return false
 }
 
-// Undo implements converge.Guarded: the policy that was applied last comes back, or the machine has none again.
+// Undo implements converge.Guarded. It restores the previous policy, or removes the table if there was none.
 func (f *firewall) Undo(context.Context) (converge.Undo, error) {
 	var u converge.Undo
 	for _, path := range []string{rulesPath, recordPath, unitPath, wantsPath} {
@@ -97,7 +97,7 @@ func readRecord(h *host.Host) (record, error) {
 		return r, err
 	}
 	if json.Unmarshal(content, &r) != nil {
-		return record{}, nil // torn: the table is loaded again
+		return record{}, nil // a corrupt record causes a reload
 	}
 	return r, nil
 }

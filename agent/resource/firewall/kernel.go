@@ -18,8 +18,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/netlink"
 )
 
-// Messages and attributes of linux/netfilter/nf_tables.h. Only attributes that say what the table does are looked at: not
-// handles, positions, counters, and what later kernels may add.
+// Messages and attributes of linux/netfilter/nf_tables.h. The fingerprint covers only attributes that affect behaviour, and not
+// handles, positions, counters or those that later kernels add.
 const (
 	getTable   = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETTABLE
 	getChain   = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETCHAIN
@@ -55,9 +55,9 @@ var meaningful = map[uint16][]uint16{
 	getSet:   {1, 2, 3, 4, 5},     // table, name, flags, type and length of keys
 }
 
-// loaded is our table as the kernel has it.
+// loaded is the state of our table in the kernel.
 type loaded struct {
-	// fingerprint is a hash over everything but the elements of members' sets.
+	// fingerprint is a hash of everything except the elements of member sets.
 	fingerprint string
 	// members are the elements of those sets, sorted.
 	members map[string][]netip.Addr
@@ -118,7 +118,7 @@ func snapshot() (*loaded, error) {
 	return l, nil
 }
 
-// digest hashes a listing as text. What there is of it at a time is small.
+// digest hashes a listing in text form, one value at a time.
 type digest struct {
 	hash hash.Hash
 	text []byte
@@ -140,7 +140,7 @@ func (d *digest) sum() string {
 	return hex.EncodeToString(d.hash.Sum(nil))
 }
 
-// maxAttribute is the highest attribute that anything here looks at.
+// maxAttribute is the highest attribute number that this package reads.
 const maxAttribute = 10
 
 // object holds the netlink attributes of one item in our table.
@@ -214,12 +214,12 @@ func addresses(elements []string) ([]netip.Addr, error) {
 
 // Counter is how much a rule matched since our table was loaded.
 type Counter struct {
-	// Name is in-RULE, out-RULE or drop-RULE for the rules of the manifest; in-refused and out-refused are what no rule allowed.
+	// Name is in-RULE, out-RULE or drop-RULE for a manifest's rule. Traffic that no rule allows counts as in-refused or out-refused.
 	Name           string
 	Packets, Bytes uint64
 }
 
-// Counters reads the counters of our table in the kernel, in order of name; none where there is no table.
+// Counters returns the counters of our table sorted by name, or none if the table is missing.
 func Counters(*host.Host) ([]Counter, error) {
 	c, err := netlink.Dial(unix.NETLINK_NETFILTER)
 	if err != nil {

@@ -12,11 +12,10 @@ import (
 )
 
 const (
-	// confirmPort is where the agent greets whoever confirms that a change did not cut the machine off.
+	// confirmPort is where peers and servers confirm that a change did not cut the machine off.
 	confirmPort = port.Greeting
 	// vpnLink is the interface of the VPN.
-	vpnLink = "pvn0"
-	// defaultVPNPort is WireGuard's own.
+	vpnLink        = "pvn0"
 	defaultVPNPort = port.WireGuard
 )
 
@@ -42,7 +41,7 @@ func vpnPort(v *agentv1.VpnMember) uint32 {
 	return v.Port
 }
 
-// direction is how rules of a chain name the other end.
+// direction holds the nft keywords for the remote end of inbound or outbound traffic.
 type direction struct {
 	// address is saddr or daddr, link iifname or oifname; prefix begins the names of counters.
 	address, link, prefix string
@@ -56,9 +55,9 @@ var (
 type writer struct {
 	state  *desired.State
 	result *ruleset
-	// sets, counters and chains become those of result.
+	// sets, counters and chains accumulate the fields of result.
 	sets, counters, chains strings.Builder
-	// named are the counters and sets of members that are written already.
+	// named lists the counters and member sets that are already declared.
 	named []string
 }
 
@@ -141,13 +140,13 @@ func (w *writer) counter(name string) string {
 	return name
 }
 
-// members declares the two sets of addresses that a group of machines has, once.
+// members declares the IPv4 and IPv6 sets of a group of machines, once.
 func (w *writer) members(kind, name string, addresses []string) {
 	var v4, v6 []netip.Addr
 	for _, text := range addresses {
 		a, err := netip.ParseAddr(text)
 		switch {
-		case err != nil: // validated before; a name is no address
+		case err != nil: // host names are skipped
 		case a.Unmap().Is4():
 			v4 = append(v4, a.Unmap())
 		default:
@@ -165,8 +164,7 @@ func (w *writer) members(kind, name string, addresses []string) {
 	}
 }
 
-// set returns an expression for several values: the one value, or a named set. Sets without a name would get theirs from
-// the kernel.
+// set returns an expression for the values: a single value or a named set. The kernel would pick the names of anonymous sets.
 func (w *writer) set(name, kind string, values []netip.Prefix) string {
 	list := make([]string, len(values))
 	for i, v := range values {
@@ -246,7 +244,7 @@ func sources(cidrs []string) (v4, v6 []netip.Prefix, err error) {
 
 func isAny(list []netip.Prefix) bool { return len(list) == 1 && list[0].Bits() == 0 }
 
-// validName guards the language of nft against names that admission would have refused.
+// validName reports whether a name is safe to put into an nft script. Servers validate names too.
 func validName(s string) bool {
 	return s != "" && len(s) <= 63 && !strings.ContainsFunc(s, func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '-'

@@ -14,10 +14,10 @@ import (
 
 const table = "provisionr"
 
-// remove makes sure that there is no table of ours: the first line makes the second succeed in any case.
+// remove deletes our table. Declaring it first makes the deletion succeed if it is missing.
 const remove = "table inet " + table + "\ndelete table inet " + table + "\n"
 
-// base is what every policy begins with. ICMP is what RFC 4890 section 4.4 and RFC 1122 section 3.2.2 have hosts accept.
+// base starts every policy. It lists the ICMP types that RFC 4890 section 4.4 and RFC 1122 section 3.2.2 require.
 const base = `	set icmp_needed {
 		type icmp_type
 		elements = { destination-unreachable, echo-request, time-exceeded, parameter-problem }
@@ -48,12 +48,12 @@ const inputTail = `		counter name "in-refused"
 
 // ruleset is the table as desired.
 type ruleset struct {
-	// sets, counters and chains are text in the language of nft(8); members are apart from them.
+	// sets, counters and chains are in nft(8) syntax and exclude the member sets.
 	sets, counters, chains string
 	members                []memberSet
 }
 
-// memberSet is a named set of addresses that come and go without anybody changing the policy.
+// memberSet is a named set of addresses that can change without a change of policy.
 type memberSet struct {
 	name      string
 	addresses []netip.Addr
@@ -69,7 +69,7 @@ func isMembers(name string) bool {
 	return false
 }
 
-// text returns what replaces the table. Without members it is what identifies the policy. Equal states give equal text.
+// text returns the script that replaces the table. It is deterministic, and without members it identifies the policy.
 func (r *ruleset) text(members bool) string {
 	var b strings.Builder
 	b.WriteString(remove + "table inet " + table + " {\n" + base + r.sets)
@@ -96,8 +96,7 @@ func join(list []netip.Addr) string {
 	return strings.Join(text, ", ")
 }
 
-// delta returns what makes the members of the table in the kernel the desired ones, in the language of nft, and the same for
-// people. Both are empty where nothing differs.
+// delta returns an nft script that updates the member sets, and its diff. Both are empty if nothing differs.
 func (r *ruleset) delta(now map[string][]netip.Addr) (script, diff string) {
 	var b, d strings.Builder
 	for _, s := range r.members {
@@ -174,8 +173,8 @@ func (w *writer) input() error {
 	return nil
 }
 
-// forward writes what gateways and relays of a VPN let through, and nothing on other machines: whoever forwards there has
-// its own rules. Hosts behind a gateway need not know of the VPN, because what goes out to them has the gateway's address.
+// forward writes the forwarding rules of a VPN gateway or relay. Other machines get no such chain, since software that forwards
+// there has its own rules. A gateway masquerades, so the hosts behind it need no route to the VPN.
 func (w *writer) forward() {
 	v := w.state.Machine.GetVpn()
 	if v == nil || !v.Gateway && !v.Relay {

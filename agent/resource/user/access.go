@@ -15,12 +15,12 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// maxKeys bounds authorized_keys(5) where keys of others are in it.
+// maxKeys bounds an authorized_keys(5) file that also holds unmanaged keys.
 const maxKeys = 1 << 20
 
 func keysPath(u accounts.User) string { return u.Home + "/.ssh/authorized_keys" }
 
-// lines are keys as they are written.
+// lines trims the white space around each key.
 func lines(keys []string) []string {
 	var list []string
 	for _, k := range keys {
@@ -29,8 +29,7 @@ func lines(keys []string) []string {
 	return list
 }
 
-// exclusive reports whether the listed keys are the only ones. Those of an account that was there before us are not, unless
-// the manifest says so.
+// exclusive reports whether unlisted keys are removed. That is the default only for accounts that the agent created.
 func (a *account) exclusive(known origin) bool {
 	if a.want.ExclusiveKeys != nil {
 		return a.want.GetExclusiveKeys()
@@ -38,7 +37,7 @@ func (a *account) exclusive(known origin) bool {
 	return known.Made
 }
 
-// keys returns authorized_keys(5) as wanted for an account; nil where it is left alone.
+// keys returns the desired authorized_keys(5), or nil if the file is not managed.
 func (a *account) keys(u accounts.User, known origin) (*conffile.File, error) {
 	exclusive := a.exclusive(known)
 	if len(a.want.SshKeys) == 0 && (!usable(u.Home) || !exclusive && len(known.Keys) == 0) {
@@ -53,7 +52,7 @@ func (a *account) keys(u accounts.User, known origin) (*conffile.File, error) {
 	return merged(a.host, u, lines(a.want.SshKeys), known.Keys)
 }
 
-// wholeKeys is authorized_keys(5) with the listed keys only. No keys at all: no file.
+// wholeKeys is authorized_keys(5) with only the listed keys. Without keys the file is absent.
 func wholeKeys(u accounts.User, keys []string) *conffile.File {
 	var b strings.Builder
 	for _, k := range lines(keys) {
@@ -116,15 +115,14 @@ func (a *account) checkKeys(u accounts.User, known origin) (string, error) {
 	return "", nil
 }
 
-// loose reports whether the directory of the keys is to be protected. sshd refuses keys in one that others may write to
-// (StrictModes in sshd_config(5)); what else others may do in one that was there before us stays.
+// loose reports whether ~/.ssh needs a new owner or mode. sshd ignores keys in a directory that others can write to (StrictModes in
+// sshd_config(5)). For a pre-existing account, any other mode is accepted.
 func loose(st *syscall.Stat_t, u accounts.User, known origin) bool {
 	perm := st.Mode & 0o777
 	return int(st.Uid) != u.UID || perm&0o022 != 0 || known.Made && perm != 0o700
 }
 
-// writeKeys writes the keys, and notes before which of them are ours. The directories on the way are walked without following
-// links of the account itself.
+// writeKeys records which keys are managed and then writes them. It follows no link that the account owns.
 func (a *account) writeKeys(u accounts.User, known origin) error {
 	f, err := a.keys(u, known)
 	if err != nil {
@@ -150,7 +148,7 @@ func (a *account) writeKeys(u accounts.User, known origin) error {
 	return a.origins.note(u.Name, known)
 }
 
-// ourKeys returns the listed keys that were not there before us.
+// ourKeys returns the listed keys that the account did not already have by other means.
 func (a *account) ourKeys(u accounts.User, known origin, listed []string) ([]string, error) {
 	if a.exclusive(known) {
 		return listed, nil
@@ -165,7 +163,7 @@ func (a *account) ourKeys(u accounts.User, known origin, listed []string) ([]str
 
 func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) error {
 	if !known.Made {
-		// Keys of an account that was there before us may be exchanged for others, because the manifest says so.
+		// Back up a pre-existing account's keys, which exclusiveKeys may replace.
 		if err := conffile.Keep(a.host, f.Path); err != nil {
 			return err
 		}
@@ -181,7 +179,7 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 	if err := home.Mkdir(base, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("cannot make %s/.ssh: %w", u.Home, err)
 	}
-	// Through the opened directory: its name may have become a link meanwhile.
+	// Use a handle, because the name could be replaced by a link at any time.
 	ssh, err := home.OpenRoot(base)
 	if err != nil {
 		return fmt.Errorf("cannot open %s/.ssh: %w", u.Home, err)

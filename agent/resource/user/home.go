@@ -9,15 +9,15 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// homeMode is what a home directory gets that we make.
+// homeMode is the mode of a new home directory.
 const homeMode = 0o750
 
-// usable reports whether a home directory is the account's own: those of the system often have none.
+// usable reports whether a home directory is real, unlike the placeholders of many system accounts.
 func usable(home string) bool {
 	return strings.HasPrefix(home, "/") && home != "/" && home != "/nonexistent" && !strings.HasPrefix(home, "/dev/")
 }
 
-// home is the home directory as wanted, or as an account that is there has it.
+// home returns the home directory from the manifest, else the current one, else the default.
 func (a *account) home() string {
 	if a.want.Home != "" {
 		return a.want.Home
@@ -30,13 +30,13 @@ func (a *account) home() string {
 	return "/home/" + a.want.Name
 }
 
-// wantsHome reports whether the account needs its home directory: those of the system, and those that were there before us, do
-// without, unless they have keys or the manifest names one.
+// wantsHome reports whether the home directory must exist. System and pre-existing accounts need one only if they have keys or the
+// manifest names it.
 func (a *account) wantsHome(known origin) bool {
 	return known.Made && !a.want.System || a.want.Home != "" || len(a.want.SshKeys) > 0
 }
 
-// makeHome makes a home directory that is missing. What useradd(8) made, or people changed, is left as it is.
+// makeHome creates a missing home directory. It never changes an existing one.
 func (a *account) makeHome(u accounts.User, known origin) error {
 	if !a.wantsHome(known) || !usable(u.Home) || conffile.Exists(a.host, u.Home) {
 		return nil

@@ -17,11 +17,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// givenPath holds, by account, the groups that we put it into.
+// givenPath records the groups that the agent added each account to.
 const givenPath = conffile.StateDir + "/memberships.json"
 
-// memberships takes accounts out of groups that we put them into and that are no longer listed. What people did themselves
-// stays, and so do accounts that are no longer listed.
+// memberships revokes the group memberships that the agent granted and the manifest no longer lists. It leaves all others.
 type memberships struct {
 	host     *host.Host
 	notes    notes[[]string]
@@ -48,7 +47,7 @@ func (m *memberships) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: "/etc/group"}}
 }
 
-// recordGroups notes that an account is about to be put into groups.
+// recordGroups records memberships before they are granted.
 func (m *memberships) recordGroups(user string, groups []string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -64,7 +63,7 @@ func (m *memberships) recordGroups(user string, groups []string) error {
 	return m.notes.save(given)
 }
 
-// stale returns accounts with the groups to take them out of.
+// stale returns the memberships to revoke, by account.
 func (m *memberships) stale(given map[string][]string) (map[string][]string, error) {
 	db, err := m.accounts.Load()
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 // maxNotes bounds each file of notes.
 const maxNotes = 4 << 20
 
-// notes are kept on disk by the names of accounts.
+// notes is a state file with one record per account name.
 type notes[T any] struct {
 	host *host.Host
 	path string
 }
 
-// load returns what was noted. What cannot be read counts as nothing: such things stay as they are.
+// load returns the records. A corrupt file counts as empty, so its accounts are left alone.
 func (n notes[T]) load() (map[string]T, error) {
 	b, err := conffile.Read(n.host, n.path, maxNotes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

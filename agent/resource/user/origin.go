@@ -18,7 +18,7 @@ import (
 
 const (
 	originsPath = conffile.StateDir + "/accounts.json"
-	// firstPerson is the first number that useradd(8) gives to people.
+	// firstPerson is the lowest UID that useradd(8) gives to regular accounts.
 	firstPerson = 1000
 )
 
@@ -26,20 +26,20 @@ const (
 type origin struct {
 	// UID distinguishes the account from a later one with the same name.
 	UID int `json:"uid"`
-	// Made says that the account is our own: nothing of it is older than us.
+	// Made means that the agent manages the whole account, including its defaults.
 	Made bool `json:"made,omitempty"`
 	// Keys are the lines of authorized_keys(5) that we wrote.
 	Keys []string `json:"keys,omitempty"`
-	// Added says that it was us who added the account, not an agent that kept no notes, or an image. Only such an account goes
-	// when it is no longer listed.
+	// Added means that the agent certainly created the account, whereas Adopt guesses Made. Only such an account is removed when it
+	// leaves the manifest.
 	Added bool `json:"added,omitempty"`
-	// Home is the directory that came with the account.
+	// Home is the directory that was created with the account, if any.
 	Home string `json:"home,omitempty"`
-	// Before is what we changed of an account that was there before us; nil where that is nothing.
+	// Before is set once the agent has changed a pre-existing account.
 	Before *before `json:"before,omitempty"`
 }
 
-// before is what an account was before us.
+// before holds an account's original settings.
 type before struct {
 	Shell string `json:"shell"`
 	Home  string `json:"home"`
@@ -63,7 +63,7 @@ func newOrigins(h *host.Host, db *accounts.Reader, users []*agentv1.User) *origi
 	return o
 }
 
-// of returns what is known of an account.
+// of returns an account's origin.
 func (o *origins) of(u accounts.User) (origin, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -167,8 +167,8 @@ func (o *origins) Apply(context.Context) error {
 	return o.notes.save(noted)
 }
 
-// Adopt notes, once, what an agent that kept no such notes gave to the accounts of a desired state; it is nil on a machine that
-// had none. That agent left an account no other keys than those listed: where there are others it did not get to it.
+// Adopt runs once and records the accounts of s that an earlier agent managed without keeping records. That agent allowed only the
+// listed keys, so it never converged an account that has others. On a new machine s is nil.
 func Adopt(s *desired.State, h *host.Host) error {
 	if conffile.Exists(h, originsPath) {
 		return nil

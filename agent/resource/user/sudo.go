@@ -22,7 +22,7 @@ const (
 // sudoersName is the name of an account's file. Sudo ignores files with a dot in their name, and no account name has a plus.
 func sudoersName(account string) string { return sudoersPrefix + strings.ReplaceAll(account, ".", "+") }
 
-// sudoers returns the file that gives an account its right to sudo without a password (sudoers(5)), or its absence.
+// sudoers returns the account's sudoers(5) file, which needs no password and is absent if there are no rules.
 func sudoers(u *agentv1.User) (conffile.File, error) {
 	f := conffile.File{Path: sudoersDir + "/" + sudoersName(u.Name), Mode: 0o440, Public: true, Absent: u.Absent || !u.Admin && len(u.Sudo) == 0}
 	if f.Absent {
@@ -55,7 +55,7 @@ func sudoCommand(line string) (string, error) {
 	// A pattern, or a directory, would allow programs that nobody listed.
 	case strings.ContainsAny(words[0], `*?[]!\`), strings.HasSuffix(words[0], "/"):
 		return "", errs.New(errs.Invalid, "command %q does not name one program", line)
-	// No version reads back what another one's rules make of it.
+	// Versions of sudo disagree on how these are escaped.
 	case strings.Contains(line, `\`), strings.ContainsFunc(line, func(r rune) bool { return r < ' ' || r == 0x7f }):
 		return "", errs.New(errs.Invalid, "command %q has a backslash or a control character", line)
 	}
@@ -82,9 +82,9 @@ var (
 	sudoPattern = strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`)
 )
 
-// understood rejects commands that the machine's sudo would misread and so never allow. Regular expressions need sudo 1.9.10.
+// checkSudoVersion rejects commands that the machine's sudo would misread and so never allow. Regular expressions need sudo 1.9.10.
 // Sudo-rs, whose versions begin with 0, supports neither patterns nor their escapes in arguments.
-func (a *account) understood(ctx context.Context) error {
+func (a *account) checkSudoVersion(ctx context.Context) error {
 	var wild, special string
 	for _, c := range a.want.Sudo {
 		_, arguments, _ := strings.Cut(c, " ")
@@ -98,12 +98,12 @@ func (a *account) understood(ctx context.Context) error {
 	if special == "" {
 		return nil
 	}
-	said, err := command.Run(ctx, a.host, host.Command{Path: "visudo", Args: []string{"-V"}, Timeout: accountTimeout})
+	output, err := command.Run(ctx, a.host, host.Command{Path: "visudo", Args: []string{"-V"}, Timeout: accountTimeout})
 	if err != nil {
 		return err
 	}
 	var major, minor, patch int
-	if n, _ := fmt.Sscanf(string(said), "visudo version %d.%d.%d", &major, &minor, &patch); n < 3 {
+	if n, _ := fmt.Sscanf(string(output), "visudo version %d.%d.%d", &major, &minor, &patch); n < 3 {
 		return nil
 	}
 	refuse := func(command, name string) error {
@@ -127,7 +127,7 @@ func (a *account) writeSudoers(ctx context.Context) error {
 	if d, err := conffile.Check(a.host, &a.sudoers, &a.seen[0]); err != nil || d == "" {
 		return err
 	}
-	if err := a.understood(ctx); err != nil {
+	if err := a.checkSudoVersion(ctx); err != nil {
 		return err
 	}
 	_, err := command.Run(ctx, a.host, host.Command{

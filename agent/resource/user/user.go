@@ -22,13 +22,13 @@ import (
 )
 
 const (
-	// defaultShell is what an account gets that we make.
+	// defaultShell is the shell of new accounts.
 	defaultShell = "/bin/bash"
-	// accountTimeout bounds useradd and its like; they wait for the databases' locks.
+	// accountTimeout bounds useradd and similar commands, which wait for locks.
 	accountTimeout = 30 * time.Second
 )
 
-// New returns one resource for each account, and what takes away keys, rights to sudo and memberships that are no longer listed.
+// New returns a resource for each account, and those that revoke unlisted keys, sudo rules, memberships and accounts.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	db := accounts.NewReader(h)
@@ -44,7 +44,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		file, err := sudoers(u)
 		a := &account{host: h, accounts: db, want: u, given: given, origins: origins, sudoers: file, broken: err, after: slices.Clone(after)}
 		for _, f := range s.Pool.GetFilesystems() {
-			// A home directory, with the keys in it, that was made before the mount would be hidden by it.
+			// A later mount would hide the home directory and its keys.
 			if strings.HasPrefix(a.home()+"/", f.Path+"/") {
 				a.after = append(a.after, "filesystem/"+f.Path)
 			}
@@ -53,7 +53,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		listed[sudoersName(u.Name)] = true
 	}
 	list = append(list, origins, strays.New(h, "user/strays", "rights to sudo of accounts", listed, strays.Place{Dir: sudoersDir, Pattern: sudoersPrefix + "*"}), given)
-	return append(list, origins.gone(h)...)
+	return append(list, origins.unlisted(h)...)
 }
 
 type account struct {
@@ -63,7 +63,7 @@ type account struct {
 	given    *memberships
 	origins  *origins
 	sudoers  conffile.File
-	// broken is why the right to sudo cannot be given.
+	// broken is set if the sudo rules are invalid.
 	broken error
 	after  []string
 	seen   [2]conffile.Seen
@@ -72,11 +72,11 @@ type account struct {
 // Name implements converge.Resource.
 func (a *account) Name() string { return "user/" + a.want.Name }
 
-// After implements converge.Ordered: packages bring groups, shells and sudo.
+// After implements converge.Ordered. Packages provide groups, shells and sudo.
 func (a *account) After() []string { return a.after }
 
-// Regardless implements converge.Protecting: accounts and keys are taken away although a package is refused. A group that the
-// package would bring must not be made before it.
+// Regardless implements converge.Protecting. Accounts and keys are revoked even if a package fails. An account with groups waits,
+// because the package may have to create them.
 func (a *account) Regardless() []string {
 	if a.want.Absent || a.want.Group == "" && len(a.want.Groups) == 0 {
 		return []string{"package"}
@@ -151,7 +151,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 	if a.want.Home != "" && u.Home != a.want.Home {
 		diffs = append(diffs, "home is "+u.Home+", wanted "+a.want.Home)
 	}
-	if !a.inFirstGroup(db, u) {
+	if !a.hasPrimaryGroup(db, u) {
 		diffs = append(diffs, fmt.Sprintf("first group has number %d, wanted %s", u.GID, a.want.Group))
 	}
 	if missing := a.missingGroups(db, u); len(missing) > 0 {
@@ -163,7 +163,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 	return diffs, nil
 }
 
-// shell is the one that an account shall have; "" leaves that of an account that was there before us.
+// shell returns the desired shell, or "" to keep that of a pre-existing account.
 func (a *account) shell(known origin) string {
 	if a.want.Shell == "" && known.Made {
 		return defaultShell
@@ -171,7 +171,7 @@ func (a *account) shell(known origin) string {
 	return a.want.Shell
 }
 
-func (a *account) inFirstGroup(db *accounts.DB, u accounts.User) bool {
+func (a *account) hasPrimaryGroup(db *accounts.DB, u accounts.User) bool {
 	if a.want.Group == "" {
 		return true
 	}
@@ -194,7 +194,7 @@ func (a *account) Apply(ctx context.Context) error {
 	}
 	u, exists := db.User(a.want.Name)
 	if a.want.Absent {
-		// The right to sudo goes first: it must not outlive the account.
+		// Remove the sudo rules first, so that they cannot outlive the account.
 		if err := conffile.Apply(a.host, &a.sudoers); err != nil || !exists {
 			return err
 		}
@@ -205,7 +205,7 @@ func (a *account) Apply(ctx context.Context) error {
 		return err
 	}
 	if shell := a.shell(known); shell != "" && u.Shell != shell && !conffile.Exists(a.host, shell) {
-		// Nobody logs in with a shell that does not exist.
+		// A missing shell would lock the user out.
 		return errs.New(errs.NotFound, "cannot give account %s the shell %s: there is no such program", a.want.Name, shell).
 			WithHint("list the package that brings it under packages")
 	}
@@ -214,7 +214,7 @@ func (a *account) Apply(ctx context.Context) error {
 	}
 	made := origin{Made: true, Added: true}
 	if exists {
-		if known, err = a.remember(db, u, known); err == nil {
+		if known, err = a.recordOriginal(db, u, known); err == nil {
 			err = a.modify(ctx, db, u, known)
 		}
 	} else {
@@ -270,7 +270,7 @@ func (a *account) makeGroups(ctx context.Context, db *accounts.DB) error {
 func (a *account) add(ctx context.Context, db *accounts.DB) error {
 	home := "--create-home"
 	if a.want.System {
-		// A service's directory gets no files of /etc/skel; makeHome makes it where it is wanted.
+		// System accounts get no files from /etc/skel. makeHome creates their directory if needed.
 		home = "--no-create-home"
 	}
 	args := []string{home, "--shell", a.shell(origin{Made: true})}
@@ -280,7 +280,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		}
 		args = append(args, "--groups", strings.Join(a.want.Groups, ","))
 	}
-	// A group of the account's name that exists already becomes its first group.
+	// An existing group with the account's name becomes its primary group.
 	_, own := db.Group(a.want.Name)
 	switch {
 	case a.want.Group != "":
@@ -305,10 +305,10 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 	return nil
 }
 
-// remember notes what an account was that we are about to change.
-func (a *account) remember(db *accounts.DB, u accounts.User, known origin) (origin, error) {
+// recordOriginal records a pre-existing account's settings before their first change.
+func (a *account) recordOriginal(db *accounts.DB, u accounts.User, known origin) (origin, error) {
 	shell := a.shell(known)
-	same := (shell == "" || u.Shell == shell) && (a.want.Home == "" || u.Home == a.want.Home) && a.inFirstGroup(db, u)
+	same := (shell == "" || u.Shell == shell) && (a.want.Home == "" || u.Home == a.want.Home) && a.hasPrimaryGroup(db, u)
 	if known.Made || known.Before != nil || same {
 		return known, nil
 	}
@@ -324,7 +324,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 	if a.want.Home != "" && u.Home != a.want.Home {
 		args = append(args, "--home", a.want.Home)
 	}
-	if !a.inFirstGroup(db, u) {
+	if !a.hasPrimaryGroup(db, u) {
 		args = append(args, "--gid", a.want.Group)
 	}
 	if missing := a.missingGroups(db, u); len(missing) > 0 {
@@ -347,8 +347,8 @@ func remove(ctx context.Context, h *host.Host, db *accounts.DB, u accounts.User)
 	if u.UID == 0 {
 		return errs.New(errs.Invalid, "cannot remove account %s: its number is 0", u.Name).WithHint("remove it from users")
 	}
-	// Force: sessions that are open must not keep the account. But it also removes a group of the account's name that is the
-	// first one of another account (userdel(8)).
+	// --force removes an account with open sessions. It is unsafe if the group of the same name is another account's primary group,
+	// which it would remove too (userdel(8)).
 	args := []string{"--force", u.Name}
 	if g, ok := db.Group(u.Name); ok && db.FirstOf(g.GID, u.Name) != "" {
 		args = args[1:]

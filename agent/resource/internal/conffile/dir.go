@@ -22,7 +22,7 @@ func Parent(h *host.Host, name string, create bool) (*os.Root, string, error) {
 	return parent(h, name, create, nil)
 }
 
-// parent is Parent with an owner for the directories that it makes; nil leaves them to the agent's own user.
+// parent is Parent with an owner for new directories; nil means the agent's user.
 func parent(h *host.Host, name string, create bool, owner *host.Owner) (*os.Root, string, error) {
 	clean := path.Clean("/" + name)
 	if clean == "/" {
@@ -54,13 +54,13 @@ func openDir(h *host.Host, name string, create bool, owner *host.Owner) (*os.Roo
 	return w.cur, nil
 }
 
-// walk is a way through directories: done was walked without a link and led to cur, todo is still to go.
+// walk is a path resolution in progress. The elements in done contain no link and lead to cur; those in todo remain.
 type walk struct {
 	host       *host.Host
 	cur        *os.Root
 	done, todo []string
 	links      int
-	// owner of directories that are made.
+	// owner owns the directories that the walk creates.
 	owner *host.Owner
 }
 
@@ -88,7 +88,7 @@ func (w *walk) step(element string, create bool) error {
 	if err != nil {
 		return err
 	}
-	// The directory may have been exchanged for a link since Lstat.
+	// The directory may have been replaced by a link since Lstat.
 	if opened, err := next.Stat("."); err != nil || !os.SameFile(info, opened) {
 		return errors.Join(fmt.Errorf("%s changed meanwhile", element), err, next.Close())
 	}
@@ -97,7 +97,7 @@ func (w *walk) step(element string, create bool) error {
 	return old.Close()
 }
 
-// followLink goes on along a link, if it belongs to the agent's own user.
+// followLink follows a link, provided that the agent's user owns it.
 func (w *walk) followLink(element string, info fs.FileInfo) error {
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != os.Geteuid() {
 		return fmt.Errorf("refusing to follow %s, a symbolic link of another user", element)
@@ -182,8 +182,8 @@ func OpenDir(h *host.Host, name string) (*os.File, error) {
 	return dir.Open(".")
 }
 
-// Read returns the content of the file at a path, of at most max bytes. A symbolic link in its own place is followed only
-// below the file's directory.
+// Read returns up to max+1 bytes of a file, so that callers can detect a larger one. If the file is a symbolic link, its target must
+// be within the link's directory.
 func Read(h *host.Host, name string, max int64) ([]byte, error) {
 	b, err := h.ReadPlain(name, max+1)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {

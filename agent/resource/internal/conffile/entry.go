@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// lookup opens the directory of a path and looks at what is there. Info is nil where nothing is; dir then may be nil.
+// lookup opens a path's directory and calls Lstat on the entry. If that is missing, info is nil and dir may be nil.
 func lookup(h *host.Host, name string) (dir *os.Root, base string, info fs.FileInfo, err error) {
 	dir, base, err = Parent(h, name, false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -35,13 +35,11 @@ func lookup(h *host.Host, name string) (dir *os.Root, base string, info fs.FileI
 
 func closeDir(dir *os.Root) {
 	if dir != nil {
-		// Nothing was written through it.
 		_ = dir.Close()
 	}
 }
 
-// CheckDir returns how a directory differs from what f wants of one, or "". Of f, Path, Mode (zero means 0755) and Owner
-// count. What is in the place of the directory is never taken away: it is an error.
+// CheckDir returns how a directory differs from f's Mode (zero means 0755) and Owner, or "". Another type of file is an error.
 func CheckDir(h *host.Host, f *File) (string, error) {
 	st, err := Stat(h, f.Path)
 	switch {
@@ -83,7 +81,7 @@ func ApplyDir(h *host.Host, f *File) error {
 	if err != nil {
 		return err
 	}
-	// Through the opened directory: its name may have become a link meanwhile.
+	// Use a handle, because the name could be replaced by a link at any time.
 	made, err := dir.OpenRoot(base)
 	if err != nil {
 		return fmt.Errorf("cannot make directory %s: %w", f.Path, err)
@@ -99,8 +97,7 @@ func ApplyDir(h *host.Host, f *File) error {
 	return Label(h, f.Path)
 }
 
-// CheckLink returns how a symbolic link differs from one to target, or "". The owner counts where it is not nil. A
-// directory in its place is an error; anything else is replaced.
+// CheckLink returns how a path differs from a symbolic link to target, or "". A nil owner matches any. A directory is an error.
 func CheckLink(h *host.Host, name, target string, owner *host.Owner) (string, error) {
 	dir, base, info, err := lookup(h, name)
 	defer closeDir(dir)
@@ -127,7 +124,7 @@ func CheckLink(h *host.Host, name, target string, owner *host.Owner) (string, er
 	return "", nil
 }
 
-// ApplyLink makes a symbolic link in one step: a reader finds what was there before, or the link.
+// ApplyLink atomically creates or replaces a symbolic link.
 func ApplyLink(h *host.Host, name, target string, owner *host.Owner) error {
 	dir, base, err := Parent(h, name, true)
 	if err != nil {
@@ -170,7 +167,7 @@ func CheckAbsent(h *host.Host, name string) (string, error) {
 	return name + ": directory exists, wanted absent", nil
 }
 
-// Save returns what is at a path now, for a way back.
+// Save returns a file's current state for Restore.
 func Save(h *host.Host, name string) (converge.SavedFile, error) {
 	if target, err := h.ReadlinkPlain(name); err == nil {
 		return converge.SavedFile{Path: name, Link: target}, nil

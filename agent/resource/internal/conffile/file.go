@@ -17,7 +17,7 @@ import (
 // FullEvery is how long a file counts as unchanged by its inode, size and times alone.
 const FullEvery = 10 * time.Minute
 
-// maxRead bounds the present content that is read for a comparison. Larger files differ anyway: none of ours is that large.
+// maxRead bounds how much of a file is read for a comparison. No managed file is larger.
 const maxRead = 1 << 20
 
 // File is one file as desired.
@@ -29,18 +29,17 @@ type File struct {
 	Mode fs.FileMode
 	// Owner nil means the agent's own user, which is root on a real machine.
 	Owner *host.Owner
-	// Absent says that there shall be no file; the other fields are not looked at.
+	// Absent means that the file must not exist.
 	Absent bool
-	// Public says that what the file holds is no secret although not everybody may read it, as public keys: a diff shows it.
+	// Public lets diffs show the content even if the file is not world-readable, as for public keys.
 	Public bool
-	// Secret names the secrets that Content is made of, as people may read it. Not empty, no diff shows any content.
+	// Secret names the secrets in Content. If it is set, diffs show it instead of any content.
 	Secret string
-	// Keep says that the place may have been somebody else's: what was there is kept before it is replaced for the first time
-	// (see [KeptDir]), and comes back when there shall be no file of ours.
+	// Keep backs up the original in [KeptDir] before the first write, and restores it when the file becomes Absent.
 	Keep bool
 }
 
-// Seen remembers a file that was found as desired. The zero value remembers nothing. It belongs to one desired File.
+// Seen caches a successful comparison with one File. The zero value is empty.
 type Seen struct {
 	stat syscall.Stat_t
 	at   time.Time
@@ -78,7 +77,7 @@ func Check(h *host.Host, f *File, seen *Seen) (string, error) {
 	return checkByWalk(h, f, seen)
 }
 
-// checkByWalk is Check where links lead to the file, or something else is in its place.
+// checkByWalk is the slow path of Check, for paths with symbolic links and files that are not regular.
 func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
 	dir, base, info, err := lookup(h, f.Path)
 	defer closeDir(dir)
@@ -110,7 +109,7 @@ func missing(f *File) string {
 	return textdiff.Bound(f.Path + ": missing\n" + f.contents(nil, 0o644))
 }
 
-// contents shows how present content, of a file with a mode, differs from what is wanted.
+// contents returns the diff from the current content. It hides a file that is not world-readable, now or after the change.
 func (f *File) contents(now []byte, mode fs.FileMode) string {
 	if f.Secret != "" && !bytes.Equal(now, f.Content) {
 		return f.Path + ": content differs (" + f.Secret + ")"
@@ -121,7 +120,7 @@ func (f *File) contents(now []byte, mode fs.FileMode) string {
 func compare(st *syscall.Stat_t, f *File, seen *Seen, read func() ([]byte, error)) (string, error) {
 	own := f.owner()
 	rightOwner := int(st.Uid) == own.UID && int(st.Gid) == own.GID
-	// The owner as desired may have changed, where it is a name: an account may come back with another number.
+	// The desired owner can change too: an account may be recreated with another UID.
 	if rightOwner && same(&seen.stat, st) && time.Since(seen.at) < FullEvery {
 		return "", nil
 	}
@@ -141,7 +140,7 @@ func compare(st *syscall.Stat_t, f *File, seen *Seen, read func() ([]byte, error
 		diffs = append(diffs, f.contents(content, got))
 	}
 	diff := textdiff.Join(diffs...)
-	// A write within the clock's last tick would leave the same times: such a file is compared again next time.
+	// A second write within one clock tick would leave the same times, so recently written files are not cached.
 	if diff == "" && time.Since(time.Unix(st.Mtim.Unix())) > time.Second {
 		*seen = Seen{*st, time.Now()}
 	}
@@ -153,13 +152,13 @@ func same(a, b *syscall.Stat_t) bool {
 		a.Mode == b.Mode && a.Uid == b.Uid && a.Gid == b.Gid
 }
 
-// special are the bits of a mode beyond those of its permissions, as chmod(1) has them.
+// special maps the setuid, setgid and sticky bits of chmod(1) to those of fs.FileMode.
 var special = [...]struct {
 	flag uint32
 	bit  fs.FileMode
 }{{0o4000, fs.ModeSetuid}, {0o2000, fs.ModeSetgid}, {0o1000, fs.ModeSticky}}
 
-// unixMode returns a mode as chmod(1) has it.
+// unixMode is the inverse of Mode.
 func unixMode(m fs.FileMode) uint32 {
 	u := uint32(m.Perm())
 	for _, s := range special {
@@ -181,8 +180,7 @@ func Mode(unix uint32) fs.FileMode {
 	return m
 }
 
-// Apply writes or removes the file. It writes also where nothing differs. Directories that are made for it belong to its owner, who may
-// have to add to them.
+// Apply writes or removes the file, even if nothing differs. New parent directories belong to the file's owner.
 func Apply(h *host.Host, f *File) error {
 	dir, base, err := parent(h, f.Path, !f.Absent, f.Owner)
 	if err != nil {

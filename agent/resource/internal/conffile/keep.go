@@ -21,15 +21,15 @@ const (
 	KeptDir = StateDir + "/before"
 	nothing = "nothing"
 	unknown = "unknown"
-	// maxCopy bounds what is copied where KeptDir is on another file system than the place; else nothing is copied.
+	// maxCopy bounds an original that must be copied because KeptDir is on another file system. Others are hard-linked.
 	maxCopy = 64 << 20
-	// ownHead begins files that are ours whatever was noted.
+	// ownHead starts files that the agent wrote. They never count as originals.
 	ownHead = "# Managed by provisionr-agent"
 )
 
 func keptPath(name string) string { return KeptDir + path.Clean("/"+name) + "~" }
 
-// Keep keeps what is at a path, if nothing was kept of it yet. What we wrote there since is not kept.
+// Keep backs up the original at a path, or records that there is none. Later calls do nothing.
 func Keep(h *host.Host, name string) error {
 	dir, base, info, err := lookup(h, name)
 	defer closeDir(dir)
@@ -55,7 +55,7 @@ func Keep(h *host.Host, name string) error {
 }
 
 func keep(h *host.Host, dir *os.Root, base string, info fs.FileInfo, place string) error {
-	// Nobody but root may look at what others may have protected.
+	// Only root may enter, because an original may have been protected by its directory's mode.
 	if err := h.MkdirAll(KeptDir, 0o700); err != nil {
 		return err
 	}
@@ -84,13 +84,13 @@ func keep(h *host.Host, dir *os.Root, base string, info fs.FileInfo, place strin
 	return copyFile(dir, base, info, to, kept)
 }
 
-// link gives a file a second name: the first may then be replaced.
+// link creates a hard link.
 func link(dir *os.Root, base string, to *os.Root, name string) error {
 	return between(dir, to, func(from, there int) error { return unix.Linkat(from, base, there, name, 0) })
 }
 
-// Before looks at what was at a path before us: what was kept of it, or what is there where we never wrote. It is an error of
-// kind fs.ErrNotExist where nothing was.
+// Before returns the status of a path's original: the backup, or the file itself if the agent never changed it. If there was no
+// original, the error is fs.ErrNotExist.
 func Before(h *host.Host, name string) (syscall.Stat_t, error) {
 	kept := keptPath(name)
 	st, err := Stat(h, kept)
@@ -111,7 +111,7 @@ func isNothing(h *host.Host, kept string, st *syscall.Stat_t) bool {
 	return err == nil && (was.Link == nothing || was.Link == unknown)
 }
 
-// Kept reports whether something was at a path before us that is kept.
+// Kept reports whether a path's original has been backed up.
 func Kept(h *host.Host, name string) bool {
 	kept := keptPath(name)
 	st, err := Stat(h, kept)
@@ -127,10 +127,10 @@ func Replaced(h *host.Host, dir string) ([]string, error) {
 	return names, err
 }
 
-// Ours notes that what is, or will be, at a path is ours: nothing is kept of it.
+// Ours records that a path has no original, so GiveBack will remove it.
 func Ours(h *host.Host, name string) error { return note(h, name, nothing) }
 
-// Taken notes that what is at a path is ours, and that what was there before is not known.
+// Taken records that a path's original is unknown, so GiveBack will leave it.
 func Taken(h *host.Host, name string) error { return note(h, name, unknown) }
 
 func note(h *host.Host, name, what string) error {
@@ -140,8 +140,8 @@ func note(h *host.Host, name, what string) error {
 	return ApplyLink(h, keptPath(name), what, nil)
 }
 
-// GiveBack undoes what we did at a path: what was kept comes back, and what is ours goes where nothing was. A directory stays while
-// there is something in it, and so does a file of ours where it is not known what was there.
+// GiveBack restores a path's original, or removes the path if there was none. It leaves a non-empty directory, and a file whose
+// original is unknown.
 func GiveBack(h *host.Host, name string) error {
 	kept := keptPath(name)
 	was, err := Save(h, kept)
@@ -165,7 +165,7 @@ func GiveBack(h *host.Host, name string) error {
 	return nil
 }
 
-// Returns says what GiveBack would do at a path, or "" where it does nothing.
+// Returns describes what GiveBack would do at a path, or returns "" for nothing.
 func Returns(h *host.Host, name string) string {
 	kept := keptPath(name)
 	st, err := Stat(h, kept)
@@ -190,7 +190,7 @@ func Returns(h *host.Host, name string) string {
 	return "it goes"
 }
 
-// putBack puts what was kept of a file in its place again, and reports whether there was any.
+// putBack restores a file's original and reports whether there was one.
 func putBack(h *host.Host, name string) (bool, error) {
 	kept := keptPath(name)
 	st, err := Stat(h, kept)
@@ -209,7 +209,7 @@ func putBack(h *host.Host, name string) (bool, error) {
 	return there, Apply(h, &File{Path: kept, Absent: true})
 }
 
-// move gives a kept file its old name. On another file system it is copied, as it was when it was kept.
+// move renames a backup to its original path, or copies it across file systems.
 func move(h *host.Host, kept, name string) error {
 	from, base, err := Parent(h, kept, false)
 	if err != nil {

@@ -10,17 +10,16 @@ import (
 )
 
 const (
-	// selinux is there where the kernel has SELinux.
+	// selinux exists if the kernel has SELinux enabled.
 	selinux      = "/sys/fs/selinux/enforce"
 	labelTimeout = time.Minute
 )
 
-// Label gives files the labels that SELinux's policy has for them. What is made has those of its directory, and sshd, as one, reads no
-// keys by them. The arguments are those of restorecon(8). What is written is labelled whatever becomes of who asked for it, so that no
-// context cuts it short.
+// Label runs restorecon(8) with the arguments if SELinux is enabled. New files inherit their directory's label, with which sshd, for
+// example, cannot read keys. Label cannot be cancelled, so that no written file stays unlabelled.
 func Label(h *host.Host, arguments ...string) error {
 	if last := arguments[len(arguments)-1]; strings.HasPrefix(last, StateDir+"/") {
-		return nil // nobody else reads it
+		return nil // only the agent reads it
 	}
 	if _, err := h.StatPlain(selinux); err != nil {
 		return nil

@@ -9,10 +9,10 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// maxNote bounds a note of Remember.
+// maxNote bounds the file that Remember writes.
 const maxNote = 8 << 20
 
-// Remember writes down, once, what is at some paths now, so that it can come back. Note is where.
+// Remember saves the current state of the paths in the file note, unless that already exists.
 func Remember(h *host.Host, note string, paths ...string) error {
 	if Exists(h, note) {
 		return nil
@@ -32,8 +32,7 @@ func Remember(h *host.Host, note string, paths ...string) error {
 	return Apply(h, &File{Path: note, Content: append(b, '\n'), Mode: 0o600})
 }
 
-// Remembered returns what a note has, in the order of Remember. It is nil where there is no note, and empty where it says that
-// nobody looked.
+// Remembered returns the files that Remember saved, in order. It is nil if the note is missing, and empty if they are unknown.
 func Remembered(h *host.Host, note string) ([]converge.SavedFile, error) {
 	b, err := Read(h, note, maxNote)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
-// StateDir is where the agent keeps what it must remember over a restart.
+// StateDir holds the agent's persistent state.
 const StateDir = "/var/lib/provisionr-agent"
 
 // Set is several files that some program reads together.
@@ -44,8 +44,8 @@ func (s *Set) Check() (string, error) {
 	return textdiff.Join(diffs...), nil
 }
 
-// Apply writes the files that differ, and then calls reload if any did. A note on disk makes sure of the reload: if the
-// agent dies in between, or reload fails, Check goes on to report it. A nil reload needs no note.
+// Apply writes the files that differ and then calls reload, which may be nil. A marker on disk makes Check report a difference until
+// the reload has succeeded, even after a crash.
 func (s *Set) Apply(reload func() error) error {
 	var differ []*File
 	for i := range s.files {
@@ -94,7 +94,7 @@ func List(h *host.Host, dir, pattern string) ([]string, error) {
 	return list(h, dir, pattern, func(e fs.DirEntry) bool { return !e.IsDir() })
 }
 
-// Regular is List without links, and without all else that is no regular file.
+// Regular is like List, but returns only regular files.
 func Regular(h *host.Host, dir, pattern string) ([]string, error) {
 	return list(h, dir, pattern, func(e fs.DirEntry) bool { return e.Type().IsRegular() })
 }
@@ -132,7 +132,7 @@ func readDir(h *host.Host, name string) ([]fs.DirEntry, error) {
 	return dir.ReadDir(-1)
 }
 
-// Stat looks at what is at a path, be it a link.
+// Stat returns the status of a path without following a final link.
 func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
 	st, err := h.StatPlain(name)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {

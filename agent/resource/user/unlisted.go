@@ -24,40 +24,40 @@ const (
 	maxSkel = 64 << 10
 )
 
-// gone is an account that is no longer listed. One that we added goes; of another what we changed comes back. It loses its keys,
-// groups and right to sudo before, by resources that wait for nothing.
-type gone struct {
+// unlisted is an account that has left the manifest. It is removed if the agent added it, and restored otherwise. Other resources
+// revoke its keys, groups and sudo rules first, without waiting.
+type unlisted struct {
 	host    *host.Host
 	origins *origins
 	name    string
 }
 
-// gone returns a resource for each account that we added or changed and that is no longer listed.
-func (o *origins) gone(h *host.Host) []converge.Resource {
+// unlisted returns a resource for each added or changed account that has left the manifest.
+func (o *origins) unlisted(h *host.Host) []converge.Resource {
 	noted, err := o.notes.load()
 	if err != nil {
-		return nil // user/left says so
+		return nil // user/left reports the error
 	}
 	var list []converge.Resource
 	for _, name := range slices.Sorted(maps.Keys(noted)) {
 		if known := noted[name]; !o.listed[name] && (known.Added || known.Before != nil) {
-			list = append(list, &gone{h, o, name})
+			list = append(list, &unlisted{h, o, name})
 		}
 	}
 	return list
 }
 
 // Name implements converge.Resource.
-func (g *gone) Name() string { return "account/" + g.name }
+func (g *unlisted) Name() string { return "account/" + g.name }
 
-// After implements converge.Ordered: what runs as the account, or belongs to it, is stopped, changed or gone before.
-func (g *gone) After() []string { return []string{"service", "file", "download", "user"} }
+// After implements converge.Ordered. The account's services and files are handled first.
+func (g *unlisted) After() []string { return []string{"service", "file", "download", "user"} }
 
-// New implements converge.Newcomer: it waits for whatever before it waits.
-func (g *gone) New(context.Context) (bool, error) { return true, nil }
+// New implements converge.Newcomer, so that the account waits as long as any predecessor does.
+func (g *unlisted) New(context.Context) (bool, error) { return true, nil }
 
-// find returns the account with what is known of it; ok is false where there is nothing left to do.
-func (g *gone) find() (db *accounts.DB, u accounts.User, known origin, ok bool, err error) {
+// find returns the account and its origin. It reports false if there is nothing left to do.
+func (g *unlisted) find() (db *accounts.DB, u accounts.User, known origin, ok bool, err error) {
 	if db, err = g.origins.accounts.Load(); err != nil {
 		return nil, u, known, false, err
 	}
@@ -69,7 +69,7 @@ func (g *gone) find() (db *accounts.DB, u accounts.User, known origin, ok bool, 
 }
 
 // Check implements converge.Resource.
-func (g *gone) Check(context.Context) (converge.Diff, error) {
+func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	_, u, known, ok, err := g.find()
 	if err != nil || !ok {
 		return converge.Diff{}, err
@@ -79,7 +79,7 @@ func (g *gone) Check(context.Context) (converge.Diff, error) {
 		return converge.Diff{Text: text + "its original shell, home and primary group are restored"}, nil
 	}
 	text += "it goes"
-	used, err := g.used(known.Home)
+	used, err := g.userData(known.Home)
 	switch {
 	case err != nil:
 		return converge.Diff{}, err
@@ -92,7 +92,7 @@ func (g *gone) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (g *gone) Apply(ctx context.Context) error {
+func (g *unlisted) Apply(ctx context.Context) error {
 	db, u, known, ok, err := g.find()
 	if err != nil || !ok {
 		return err
@@ -105,7 +105,7 @@ func (g *gone) Apply(ctx context.Context) error {
 		known.Before = nil
 		return g.origins.note(g.name, known)
 	}
-	unit, err := g.serves(u)
+	unit, err := g.runningService(u)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (g *gone) Apply(ctx context.Context) error {
 	if err := g.origins.forget(g.name); err != nil {
 		return err
 	}
-	if used, err := g.used(known.Home); err != nil || used != "" || known.Home == "" {
+	if used, err := g.userData(known.Home); err != nil || used != "" || known.Home == "" {
 		return err
 	}
 	dir, base, err := conffile.Parent(g.host, known.Home, false)
@@ -133,8 +133,8 @@ func (g *gone) Apply(ctx context.Context) error {
 	return dir.RemoveAll(base)
 }
 
-// used names something in a home directory that did not come with it, or "". No home has nothing in it.
-func (g *gone) used(home string) (string, error) {
+// userData returns an entry of a home directory that is neither a copy from /etc/skel nor an empty directory, or "".
+func (g *unlisted) userData(home string) (string, error) {
 	if home == "" {
 		return "", nil
 	}
@@ -165,8 +165,8 @@ func (g *gone) used(home string) (string, error) {
 	return "", nil
 }
 
-// serves names a unit that runs as the account, or "". Logins are none: who is no longer listed is not to stay.
-func (g *gone) serves(u accounts.User) (string, error) {
+// runningService returns a service that runs as the account, or "". Login sessions do not count, so they cannot prevent removal.
+func (g *unlisted) runningService(u accounts.User) (string, error) {
 	processes, err := conffile.Dirs(g.host, "/proc", "[0-9]*")
 	if err != nil {
 		return "", err
@@ -174,7 +174,7 @@ func (g *gone) serves(u accounts.User) (string, error) {
 	for _, pid := range processes {
 		st, err := conffile.Stat(g.host, "/proc/"+pid)
 		if err != nil || int(st.Uid) != u.UID {
-			continue // it may have ended
+			continue // the process may have exited
 		}
 		// The last line is that of the unified hierarchy, or of systemd's own (cgroups(7)).
 		group, err := conffile.Read(g.host, "/proc/"+pid+"/cgroup", maxSkel)

@@ -22,14 +22,14 @@ const (
 	maxNotes  = 4 << 20
 )
 
-// notes are the paths of files that we changed for the manifest, on disk. What is no longer listed is known by them.
+// notes is the persistent list of paths that the agent changed. It reveals which ones have left the manifest.
 type notes struct {
 	host *host.Host
 	mu   sync.Mutex
 }
 
-// way notes the directories on the way to a path that are missing, and will be made for it.
-func (n *notes) way(to string) error {
+// recordParents records the missing parent directories of a path, before they are created.
+func (n *notes) recordParents(to string) error {
 	for dir := path.Dir(to); dir != "/" && !conffile.Exists(n.host, dir); dir = path.Dir(dir) {
 		if err := conffile.Ours(n.host, dir); err != nil {
 			return err
@@ -41,7 +41,7 @@ func (n *notes) way(to string) error {
 	return nil
 }
 
-// read returns what was noted. What cannot be understood counts as nothing: such files stay.
+// read returns the recorded paths. A corrupt record counts as empty, so its files are left alone.
 func (n *notes) read() ([]string, error) {
 	b, err := conffile.Read(n.host, notesPath, maxNotes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -54,7 +54,7 @@ func (n *notes) read() ([]string, error) {
 	return paths, nil
 }
 
-// set notes a path, or forgets it.
+// set adds or removes a path.
 func (n *notes) set(name string, ours bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -74,17 +74,17 @@ func (n *notes) set(name string, ours bool) error {
 	return conffile.Apply(n.host, &conffile.File{Path: notesPath, Content: append(b, '\n'), Mode: 0o600})
 }
 
-// left returns a resource for each file that was changed for the manifest and that it has no more.
+// left returns a resource for each recorded path that is no longer in the manifest.
 func left(h *host.Host, n *notes, pool *agentv1.PoolComponent, services *starts.Pool) []converge.Resource {
 	paths, err := n.read()
 	if err != nil {
-		return nil // each change of a file says so
+		return nil // every Apply of a file reports the error
 	}
 	places := implied.Places(pool)
 	paths = slices.DeleteFunc(paths, func(path string) bool { return places[path] })
 	var list []converge.Resource
 	for _, path := range paths {
-		one := &gone{host: h, path: path, notes: n, pool: services, after: []string{"service/left"}}
+		one := &unlisted{host: h, path: path, notes: n, pool: services, after: []string{"service/left"}}
 		for _, other := range paths {
 			if below(other, path) {
 				one.after = append(one.after, "file/"+other)
@@ -95,8 +95,8 @@ func left(h *host.Host, n *notes, pool *agentv1.PoolComponent, services *starts.
 	return list
 }
 
-// gone is a file that is no longer listed. What was there before us comes back.
-type gone struct {
+// unlisted restores the original of a file that is no longer in the manifest.
+type unlisted struct {
 	host  *host.Host
 	path  string
 	notes *notes
@@ -105,18 +105,18 @@ type gone struct {
 }
 
 // Name implements converge.Resource.
-func (g *gone) Name() string { return "file/" + g.path }
+func (g *unlisted) Name() string { return "file/" + g.path }
 
-// After implements converge.Ordered: a service that goes is stopped before its files go, and a directory is empty before.
-func (g *gone) After() []string { return g.after }
+// After implements converge.Ordered. Removed services stop first, and a directory comes after its entries.
+func (g *unlisted) After() []string { return g.after }
 
 // Check implements converge.Resource.
-func (g *gone) Check(context.Context) (converge.Diff, error) {
+func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	paths, err := g.notes.read()
 	if err != nil || !slices.Contains(paths, g.path) {
 		return converge.Diff{}, err
 	}
-	// A directory's turn comes once what goes with it has gone, which may wait.
+	// A directory waits until its unlisted entries are gone, which may need the machine's turn.
 	if slices.ContainsFunc(paths, func(other string) bool { return below(other, g.path) }) {
 		return converge.Diff{}, nil
 	}
@@ -127,13 +127,13 @@ func (g *gone) Check(context.Context) (converge.Diff, error) {
 }
 
 // Interrupts implements converge.Interrupting: services that were started with the file are restarted without it.
-func (g *gone) Interrupts(ctx context.Context) (string, error) {
+func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 	units, err := g.pool.StartedWith(ctx, g.path)
 	return starts.Restart(units, g.path+" is not listed any more"), err
 }
 
 // Apply implements converge.Resource.
-func (g *gone) Apply(context.Context) error {
+func (g *unlisted) Apply(context.Context) error {
 	if err := conffile.GiveBack(g.host, g.path); err != nil {
 		return err
 	}
