@@ -160,7 +160,7 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 		bodies[string(c.GetHash())] = c.GetBody()
 	}
 	if p.Desired == nil {
-		return nil, errs.New(errs.Invalid, "cannot check against nothing")
+		return nil, errs.New(errs.Invalid, "cannot preview: the request has no desired state")
 	}
 	s, err := desired.Decode(p.Desired, func(hash []byte) ([]byte, bool) {
 		body, ok := bodies[string(hash)]

@@ -98,7 +98,7 @@ func (a *Agent) handleSessions(ctx context.Context) error {
 			continue
 		}
 		if err := a.upgrader.Connected(ctx); err != nil {
-			a.config.Logger.Error("cannot end the upgrade", "error", err)
+			a.config.Logger.Error("cannot confirm the upgrade", "error", err)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func (a *Agent) reportFailedUpgrade(ctx context.Context) {
 	if why == "" {
 		return
 	}
-	a.config.Logger.Warn("the upgrade was taken back", "reason", why)
+	a.config.Logger.Warn("the upgrade was rolled back", "reason", why)
 	a.reporter.event(&agentv1.ResourceChange{Resource: upgradeResource, At: timestamppb.New(at), Error: clip(why)})
 	if a.outbox.Flush(ctx) != nil {
 		return
@@ -142,7 +142,7 @@ func Undo(ctx context.Context, h *host.Host, what string) (undone []string, err 
 		}
 		return nil, nil
 	default:
-		return nil, errs.New(errs.Invalid, "cannot undo %q: it is change, upgrade or boot", what)
+		return nil, errs.New(errs.Invalid, "cannot undo %q: expected change, upgrade or boot", what)
 	}
 	if what != "upgrade" {
 		p, err := confirm.Undo(ctx, h, "not confirmed in time: the agent is dead, hangs, or reaches no server")

@@ -257,7 +257,7 @@ func (s *Status) printSafety(p func(format string, args ...any)) {
 		outcome := "repaired"
 		switch {
 		case d.Audit:
-			outcome = "only looked at"
+			outcome = "audit only"
 		case d.Error != "":
 			outcome = "not repaired: " + oneLine(d.Error)
 		}

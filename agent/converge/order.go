@@ -18,7 +18,7 @@ func Order(resources []Resource) ([]Resource, error) {
 	for len(ordered) < len(resources) {
 		next := slices.IndexFunc(graph.before, func(before []int) bool { return before != nil && all(before, done) })
 		if next < 0 {
-			return nil, errs.New(errs.Invalid, "cannot order resources: %s come after each other", strings.Join(graph.cycle(done), " -> "))
+			return nil, errs.New(errs.Invalid, "cannot order resources: dependency cycle %s", strings.Join(graph.cycle(done), " -> "))
 		}
 		ordered = append(ordered, resources[next])
 		done[next] = true
@@ -43,7 +43,7 @@ func newGraph(resources []Resource) (*graph, error) {
 	for i, r := range resources {
 		name := r.Name()
 		if _, twice := byName[name]; twice {
-			return nil, errs.New(errs.Invalid, "cannot order resources: %s comes twice", name)
+			return nil, errs.New(errs.Invalid, "cannot order resources: %s is listed twice", name)
 		}
 		g.names[i], byName[name] = name, i
 		byKind[kindOf(name)] = append(byKind[kindOf(name)], i)

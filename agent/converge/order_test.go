@@ -49,7 +49,7 @@ func TestOrder(t *testing.T) {
 		{"own kind does not mean itself", []converge.Resource{node{"a/1", []string{"a"}}, node{"a/2", nil}}, []string{"a/2", "a/1"}, ""},
 		{"itself by name", []converge.Resource{node{"a/1", []string{"a/1"}}}, nil, "a/1 -> a/1"},
 		{"cycle", []converge.Resource{node{"x/1", []string{"a/1"}}, node{"a/1", []string{"b/1"}}, node{"b/1", []string{"c"}}, node{"c/1", []string{"a/1"}}}, nil, "a/1 -> b/1 -> c/1 -> a/1"},
-		{"twice", []converge.Resource{node{"a/1", nil}, node{"a/1", nil}}, nil, "a/1 comes twice"},
+		{"twice", []converge.Resource{node{"a/1", nil}, node{"a/1", nil}}, nil, "a/1 is listed twice"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -58,7 +58,7 @@ func (w *worker) hold(ctx context.Context, i int, r Resource, o *Outcome) (done 
 	}
 	what, err := interrupts(ctx, r)
 	if err != nil {
-		o.Err = fmt.Errorf("cannot tell what the change would interrupt: %w", err)
+		o.Err = fmt.Errorf("cannot determine what the change would interrupt: %w", err)
 		return true
 	}
 	if what != "" {

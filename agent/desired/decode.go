@@ -40,7 +40,7 @@ func Check(d *agentv1.Desired) error {
 	seen := make(map[string]bool, len(d.Components))
 	for _, ref := range d.Components {
 		if len(ref.Hash) != sha256.Size || ref.Name == "" || seen[ref.Name] {
-			return errs.New(errs.Invalid, "cannot use desired state: component %q has no proper hash or comes twice", ref.Name)
+			return errs.New(errs.Invalid, "cannot use desired state: component %q has an invalid hash or is listed twice", ref.Name)
 		}
 		seen[ref.Name] = true
 	}

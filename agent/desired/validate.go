@@ -158,7 +158,7 @@ func (s *State) validateFiles() error {
 		case !isPath(f.Path):
 			return invalid("file path %q", f.Path)
 		case seen[f.Path]:
-			return invalid("file %s comes twice", f.Path)
+			return invalid("file %s is listed twice", f.Path)
 		case f.Source == nil:
 			return invalid("file %s has no content", f.Path)
 		case f.Mode > 0o7777:

@@ -16,7 +16,7 @@ func (s *State) validateDownloads() error {
 		case !isPath(d.Path):
 			return invalid("download path %q", d.Path)
 		case taken[d.Path]:
-			return invalid("path %s comes twice", d.Path)
+			return invalid("path %s is listed twice", d.Path)
 		case len(d.Urls) == 0 || !DigestOf(d).Valid():
 			return invalid("download %s has no address or no hash", d.Path)
 		case d.Mode > 0o7777 || d.Strip > 16:

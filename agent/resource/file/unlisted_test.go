@@ -109,7 +109,7 @@ func TestADirectoryGoesAfterWhatIsInIt(t *testing.T) {
 		t.Errorf("before: %q, %v", d.Text, err)
 	}
 	for _, name := range []string{"file//etc/d/f", "file//etc/d"} {
-		if d, err := gone[name].Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "it goes") {
+		if d, err := gone[name].Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "it is removed") {
 			t.Errorf("%s: %q, %v", name, d.Text, err)
 		}
 		if err := gone[name].Apply(t.Context()); err != nil {

@@ -35,7 +35,7 @@ func TestSystemAccount(t *testing.T) {
 func TestChangeOfHomeAndGroup(t *testing.T) {
 	m := newMachine(t)
 	d, err := m.resources(&agentv1.User{Name: "bob", Home: "/srv/bob", Group: "sudo"})[0].Check(t.Context())
-	if err != nil || d.Text != "home is /home/bob, wanted /srv/bob\nfirst group has number 1001, wanted sudo" {
+	if err != nil || d.Text != "home is /home/bob, wanted /srv/bob\nprimary group has GID 1001, wanted sudo" {
 		t.Errorf("diff %q, %v", d.Text, err)
 	}
 }

@@ -36,7 +36,7 @@ func sudoers(u *agentv1.User) (conffile.File, error) {
 	for _, c := range u.Sudo {
 		escaped, err := sudoCommand(c)
 		if err != nil {
-			return f, errs.New(errs.Invalid, "cannot give %s the right to sudo: %w", u.Name, err)
+			return f, errs.New(errs.Invalid, "cannot write the sudo rules of %s: %w", u.Name, err)
 		}
 		b.WriteString(u.Name + " ALL=(root) NOPASSWD: " + escaped + "\n")
 	}
@@ -107,7 +107,7 @@ func (a *account) checkSudoVersion(ctx context.Context) error {
 		return nil
 	}
 	refuse := func(command, name string) error {
-		return errs.New(errs.Unsupported, "cannot give %s the right to sudo %q: %s %d.%d.%d, which this machine has, does not support such arguments", a.want.Name, command, name, major, minor, patch).
+		return errs.New(errs.Unsupported, "cannot let %s run %q with sudo: %s %d.%d.%d, which this machine has, does not support such arguments", a.want.Name, command, name, major, minor, patch).
 			WithHint("list each command by itself, without *")
 	}
 	switch {
@@ -134,7 +134,7 @@ func (a *account) writeSudoers(ctx context.Context) error {
 		Path: "visudo", Args: []string{"-c", "-q", "-f", "/dev/stdin"}, Stdin: strings.NewReader(string(a.sudoers.Content)), Timeout: accountTimeout,
 	})
 	if err != nil {
-		return errs.New(errs.Conflict, "cannot give %s the right to sudo: %w", a.want.Name, err).WithHint("check that package sudo is installed")
+		return errs.New(errs.Conflict, "cannot write the sudo rules of %s: %w", a.want.Name, err).WithHint("check that package sudo is installed")
 	}
 	return conffile.Apply(a.host, &a.sudoers)
 }

@@ -78,7 +78,7 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if !known.Added {
 		return converge.Diff{Text: text + "its original shell, home and primary group are restored"}, nil
 	}
-	text += "it goes"
+	text += "it is removed"
 	used, err := g.userData(known.Home)
 	switch {
 	case err != nil:

@@ -51,8 +51,8 @@ func (m *machine) gone(name string) string {
 
 func TestAnAccountOfOursGoes(t *testing.T) {
 	for _, c := range []struct{ name, file, says string }{
-		{"nothing of its own", ".profile", "account ada is not listed any more: it goes"},
-		{"data", "thesis", "account ada is not listed any more: it goes; its home directory /home/ada stays, with thesis in it"},
+		{"nothing of its own", ".profile", "account ada is not listed any more: it is removed"},
+		{"data", "thesis", "account ada is not listed any more: it is removed; its home directory /home/ada stays, with thesis in it"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := withAda(t)

@@ -52,7 +52,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		list = append(list, a)
 		listed[sudoersName(u.Name)] = true
 	}
-	list = append(list, origins, strays.New(h, "user/strays", "rights to sudo of accounts", listed, strays.Place{Dir: sudoersDir, Pattern: sudoersPrefix + "*"}), given)
+	list = append(list, origins, strays.New(h, "user/strays", "sudo rules of accounts", listed, strays.Place{Dir: sudoersDir, Pattern: sudoersPrefix + "*"}), given)
 	return append(list, origins.unlisted(h)...)
 }
 
@@ -141,7 +141,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 	case !exists:
 		return []string{"account is missing"}, nil
 	case a.want.Uid != 0 && u.UID != int(a.want.Uid):
-		return nil, errs.New(errs.Conflict, "cannot give account %s the number %d: it has %d", u.Name, a.want.Uid, u.UID).
+		return nil, errs.New(errs.Conflict, "cannot give account %s UID %d: it has %d", u.Name, a.want.Uid, u.UID).
 			WithHint("existing files use the uid: change it with usermod(8), or remove uid from the manifest")
 	}
 	var diffs []string
@@ -152,7 +152,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 		diffs = append(diffs, "home is "+u.Home+", wanted "+a.want.Home)
 	}
 	if !a.hasPrimaryGroup(db, u) {
-		diffs = append(diffs, fmt.Sprintf("first group has number %d, wanted %s", u.GID, a.want.Group))
+		diffs = append(diffs, fmt.Sprintf("primary group has GID %d, wanted %s", u.GID, a.want.Group))
 	}
 	if missing := a.missingGroups(db, u); len(missing) > 0 {
 		diffs = append(diffs, "not in groups "+strings.Join(missing, ", "))
@@ -207,7 +207,7 @@ func (a *account) Apply(ctx context.Context) error {
 	if shell := a.shell(known); shell != "" && u.Shell != shell && !conffile.Exists(a.host, shell) {
 		// A missing shell would lock the user out.
 		return errs.New(errs.NotFound, "cannot give account %s the shell %s: there is no such program", a.want.Name, shell).
-			WithHint("list the package that brings it under packages")
+			WithHint("list the package that provides it under packages")
 	}
 	if err := a.makeGroups(ctx, db); err != nil {
 		return err
@@ -345,7 +345,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 // remove removes an account, and leaves its home directory.
 func remove(ctx context.Context, h *host.Host, db *accounts.DB, u accounts.User) error {
 	if u.UID == 0 {
-		return errs.New(errs.Invalid, "cannot remove account %s: its number is 0", u.Name).WithHint("remove it from users")
+		return errs.New(errs.Invalid, "cannot remove account %s: its UID is 0", u.Name).WithHint("remove it from users")
 	}
 	// --force removes an account with open sessions. It is unsafe if the group of the same name is another account's primary group,
 	// which it would remove too (userdel(8)).

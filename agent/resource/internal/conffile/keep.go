@@ -187,7 +187,7 @@ func Returns(h *host.Host, name string) string {
 			return "it stays, with its contents"
 		}
 	}
-	return "it goes"
+	return "it is removed"
 }
 
 // putBack restores a file's original and reports whether there was one.
