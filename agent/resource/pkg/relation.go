@@ -14,9 +14,13 @@ type relation struct {
 func (s stanza) relations(fields ...string) [][]relation {
 	var groups [][]relation
 	for _, field := range fields {
-		for group := range strings.SplitSeq(s.field(field), ",") {
+		value := s.field(field)
+		if value == "" {
+			continue
+		}
+		for _, group := range strings.Split(value, ",") {
 			var alternatives []relation
-			for one := range strings.SplitSeq(group, "|") {
+			for _, one := range strings.Split(group, "|") {
 				name, constraint, _ := strings.Cut(one, "(")
 				name, _, _ = strings.Cut(strings.TrimSpace(name), ":")
 				constraint, _, _ = strings.Cut(strings.TrimSpace(constraint), ")")

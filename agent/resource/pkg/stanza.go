@@ -31,15 +31,21 @@ func (s stanza) field(name string) string {
 		if at += i + len(key); !startsLine {
 			continue
 		}
-		end := at
-		for line := range bytes.Lines(s[at:]) {
-			if end > at && line[0] != ' ' && line[0] != '\t' {
-				break
-			}
-			end += len(line)
+		end := lineEnd(s, at)
+		for end < len(s) && (s[end] == ' ' || s[end] == '\t') {
+			end = lineEnd(s, end)
 		}
 		return string(bytes.TrimSpace(s[at:end]))
 	}
+}
+
+// lineEnd returns the offset after the line that contains at. Debian's main list has a million lines, and bytes.Lines allocates in a
+// build without inlining.
+func lineEnd(data []byte, at int) int {
+	if i := bytes.IndexByte(data[at:], '\n'); i >= 0 {
+		return at + i + 1
+	}
+	return len(data)
 }
 
 func (s stanza) name() string    { return s.field("Package") }
@@ -68,8 +74,8 @@ func scanStanzas(r io.Reader, f func(name string, s stanza)) error {
 
 // splitStanza is a bufio.SplitFunc that splits after each empty line.
 func splitStanza(data []byte, atEOF bool) (int, []byte, error) {
-	end := 0
-	for line := range bytes.Lines(data) {
+	for end := 0; end < len(data); {
+		line := data[end:lineEnd(data, end)]
 		if end += len(line); string(line) == "\n" || string(line) == "\r\n" || atEOF && end == len(data) {
 			return end, data[:end], nil
 		}
