@@ -10,7 +10,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"sync"
@@ -26,7 +25,7 @@ import (
 const (
 	componentsDir = "components"
 	desiredFile   = "desired"
-	// maxFile bounds what is read from one file.
+	// maxFile bounds the size of one file.
 	maxFile = desired.MaxComponent + sha256.Size
 )
 
@@ -249,12 +248,7 @@ func (c *Cache) body(hash []byte) ([]byte, bool) {
 }
 
 func (c *Cache) read(name string) ([]byte, error) {
-	f, err := c.root.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	data, err := host.Host{Root: c.root.Name()}.ReadFile(name)
 	if err == nil && len(data) > maxFile {
 		err = fmt.Errorf("cannot read %s: larger than %d bytes", name, maxFile)
 	}

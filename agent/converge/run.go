@@ -276,7 +276,7 @@ func (w *worker) check(ctx context.Context, i int, r Resource) (diff Diff, err e
 
 // guard calls f with a timeout and turns a panic into an error, so that one resource cannot stop the others.
 func guard(ctx context.Context, timeout time.Duration, f func(context.Context) error) (err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("not done within %s", timeout))
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	defer func() {
 		if p := recover(); p != nil {
@@ -284,7 +284,7 @@ func guard(ctx context.Context, timeout time.Duration, f func(context.Context) e
 		}
 	}()
 	if err = f(ctx); err != nil && errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
-		err = fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		err = fmt.Errorf("not done within %s: %w", timeout, err)
 	}
 	return err
 }

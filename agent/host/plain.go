@@ -58,20 +58,45 @@ func (h Host) ReadlinkPlain(name string) (string, error) {
 	return string(target[:max(n, 0)]), err
 }
 
-// ReadPlain returns the first most bytes of a file at a path, with the errors of OpenPlain. A pipe without a writer has none.
+// ReadPlain returns up to most bytes of a file, with the errors of OpenPlain. A pipe without a writer is empty.
 func (h Host) ReadPlain(name string, most int64) ([]byte, error) {
-	fd, err := h.OpenPlain(name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY)
+	fd, st, err := h.openForReading(name)
 	if err != nil {
 		return nil, err
 	}
 	defer syscall.Close(fd)
-	var st syscall.Stat_t
-	if err := syscall.Fstat(fd, &st); err != nil {
-		return nil, err
+	return readAll(fd, name, st.Size, most)
+}
+
+// ReadRegular combines StatPlain and ReadPlain with a single path lookup. It refuses anything but a regular file.
+func (h Host) ReadRegular(name string, most int64) ([]byte, syscall.Stat_t, error) {
+	fd, st, err := h.openForReading(name)
+	if err != nil {
+		return nil, st, err
 	}
+	defer syscall.Close(fd)
+	if st.Mode&syscall.S_IFMT != syscall.S_IFREG {
+		return nil, st, fmt.Errorf("cannot read %s: not a regular file", name)
+	}
+	data, err := readAll(fd, name, st.Size, most)
+	return data, st, err
+}
+
+func (h Host) openForReading(name string) (fd int, st syscall.Stat_t, err error) {
+	if fd, err = h.OpenPlain(name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY); err != nil {
+		return fd, st, err
+	}
+	if err = syscall.Fstat(fd, &st); err != nil {
+		_ = syscall.Close(fd)
+	}
+	return fd, st, err
+}
+
+// readAll reads up to most bytes. A file of the expected size takes one system call.
+func readAll(fd int, name string, size, most int64) ([]byte, error) {
 	room := int64(sizeHint)
-	if st.Size > 0 {
-		room = min(st.Size, most) + 1 // a byte more, so that one short read is the end
+	if size > 0 {
+		room = min(size, most) + 1 // a byte more, so that one short read is the end
 	}
 	data := make([]byte, 0, room)
 	for int64(len(data)) < most {
@@ -88,7 +113,7 @@ func (h Host) ReadPlain(name string, most int64) ([]byte, error) {
 			return nil, &fs.PathError{Op: "read", Path: name, Err: err}
 		}
 		data = data[:len(data)+n]
-		if n == 0 || n < len(free) && int64(len(data)) == st.Size {
+		if n == 0 || n < len(free) && int64(len(data)) == size {
 			break
 		}
 	}

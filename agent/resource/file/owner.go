@@ -18,11 +18,7 @@ import (
 
 // resolve looks up the owner and mode. Those that the manifest omits come from the original file.
 func (f *file) resolve() error {
-	db, err := f.accounts.Load()
-	if err != nil {
-		return err
-	}
-	own, err := ownerOf(db, f.spec)
+	own, err := ownerOf(f.accounts, f.spec)
 	if err != nil {
 		return err
 	}
@@ -54,8 +50,15 @@ func (f *file) resolve() error {
 }
 
 // ownerOf looks up the owner for a new file, which defaults to root.
-func ownerOf(db *accounts.DB, f *agentv1.File) (host.Owner, error) {
+func ownerOf(reader *accounts.Reader, f *agentv1.File) (host.Owner, error) {
 	user, group := cmp.Or(f.Owner, "root"), cmp.Or(f.Group, "root")
+	if user == "root" && group == "root" {
+		return conffile.Self, nil
+	}
+	db, err := reader.Load()
+	if err != nil {
+		return host.Owner{}, err
+	}
 	uid, ok := db.UID(user)
 	if !ok {
 		return host.Owner{}, notFound(f.Path, "user", user)

@@ -72,7 +72,6 @@ func isMembers(name string) bool {
 // text returns the script that replaces the table. It is deterministic, and without members it identifies the policy.
 func (r *ruleset) text(members bool) string {
 	var b strings.Builder
-	b.WriteString(remove + "table inet " + table + " {\n" + base + r.sets)
 	for _, s := range r.members {
 		kind := "ipv4_addr"
 		if strings.Contains(s.name[:strings.IndexByte(s.name, '_')], "6") {
@@ -84,8 +83,7 @@ func (r *ruleset) text(members bool) string {
 		}
 		b.WriteString("\t}\n")
 	}
-	b.WriteString(r.counters + r.chains + "}\n")
-	return b.String()
+	return remove + "table inet " + table + " {\n" + base + r.sets + b.String() + r.counters + r.chains + "}\n"
 }
 
 func join(list []netip.Addr) string {

@@ -30,7 +30,7 @@ type memberships struct {
 }
 
 func newMemberships(h *host.Host, db *accounts.Reader, users []*agentv1.User) *memberships {
-	m := &memberships{host: h, notes: notes[[]string]{h, givenPath}, accounts: db, wanted: make(map[string][]string)}
+	m := &memberships{host: h, notes: notes[[]string]{host: h, path: givenPath}, accounts: db, wanted: make(map[string][]string)}
 	for _, u := range users {
 		if !u.Absent {
 			m.wanted[u.Name] = append(slices.Clone(u.Groups), u.Group)

@@ -1,6 +1,7 @@
 package user
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -12,26 +13,37 @@ import (
 // maxNotes bounds each file of notes.
 const maxNotes = 4 << 20
 
-// notes is a state file with one record per account name.
+// notes is a state file with one record per account name. Its owner serializes access.
 type notes[T any] struct {
 	host *host.Host
 	path string
+	// decoded caches the records in content. Every account reads the file, so decoding it each time would take quadratic time.
+	content []byte
+	decoded map[string]T
 }
 
-// load returns the records. A corrupt file counts as empty, so its accounts are left alone.
-func (n notes[T]) load() (map[string]T, error) {
+// view returns the records, which the caller must not modify. A corrupt file counts as empty, so its accounts are left alone.
+func (n *notes[T]) view() (map[string]T, error) {
 	b, err := conffile.Read(n.host, n.path, maxNotes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	var noted map[string]T
-	if json.Unmarshal(b, &noted) != nil || noted == nil {
-		noted = make(map[string]T)
+	if n.decoded == nil || !bytes.Equal(b, n.content) {
+		n.content, n.decoded = b, nil
+		if json.Unmarshal(b, &n.decoded) != nil || n.decoded == nil {
+			n.decoded = make(map[string]T)
+		}
 	}
-	return noted, nil
+	return n.decoded, nil
 }
 
-func (n notes[T]) save(noted map[string]T) error {
+// load is like view, but the caller owns the result.
+func (n *notes[T]) load() (map[string]T, error) {
+	defer func() { n.decoded = nil }()
+	return n.view()
+}
+
+func (n *notes[T]) save(noted map[string]T) error {
 	b, err := json.Marshal(noted)
 	if err != nil {
 		return err

@@ -56,7 +56,7 @@ type origins struct {
 }
 
 func newOrigins(h *host.Host, db *accounts.Reader, users []*agentv1.User) *origins {
-	o := &origins{notes: notes[origin]{h, originsPath}, accounts: db, listed: make(map[string]bool)}
+	o := &origins{notes: notes[origin]{host: h, path: originsPath}, accounts: db, listed: make(map[string]bool)}
 	for _, u := range users {
 		o.listed[u.Name] = true
 	}
@@ -67,7 +67,7 @@ func newOrigins(h *host.Host, db *accounts.Reader, users []*agentv1.User) *origi
 func (o *origins) of(u accounts.User) (origin, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.load()
+	noted, err := o.notes.view()
 	if known := noted[u.Name]; known.UID == u.UID {
 		return known, err
 	}
@@ -125,7 +125,7 @@ func (o *origins) left(noted map[string]origin) (map[string]*conffile.File, erro
 func (o *origins) Check(context.Context) (converge.Diff, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.load()
+	noted, err := o.notes.view()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -190,5 +190,5 @@ func Adopt(s *desired.State, h *host.Host) error {
 			}
 		}
 	}
-	return notes[origin]{h, originsPath}.save(noted)
+	return newOrigins(h, nil, nil).notes.save(noted)
 }

@@ -34,7 +34,7 @@ type unlisted struct {
 
 // unlisted returns a resource for each added or changed account that has left the manifest.
 func (o *origins) unlisted(h *host.Host) []converge.Resource {
-	noted, err := o.notes.load()
+	noted, err := o.notes.view()
 	if err != nil {
 		return nil // user/left reports the error
 	}

@@ -50,21 +50,7 @@ func CheckDir(h *host.Host, f *File) (string, error) {
 	case st.Mode&syscall.S_IFMT != syscall.S_IFDIR:
 		return "", errs.New(errs.Conflict, "cannot make directory %s: another kind of file is in the way", f.Path)
 	}
-	var diffs []string
-	if own := f.owner(); int(st.Uid) != own.UID || int(st.Gid) != own.GID {
-		diffs = append(diffs, fmt.Sprintf("%s: owner %d:%d, wanted %d:%d", f.Path, st.Uid, st.Gid, own.UID, own.GID))
-	}
-	if got, want := Mode(st.Mode), f.dirMode(); got != want {
-		diffs = append(diffs, fmt.Sprintf("%s: mode %#o, wanted %#o", f.Path, unixMode(got), unixMode(want)))
-	}
-	return textdiff.Join(diffs...), nil
-}
-
-func (f *File) dirMode() fs.FileMode {
-	if f.Mode == 0 {
-		return 0o755
-	}
-	return f.Mode
+	return textdiff.Join(f.attributes(&st, f.dirMode())...), nil
 }
 
 // ApplyDir makes a directory, and gives it its mode and owner.

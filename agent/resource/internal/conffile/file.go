@@ -2,6 +2,7 @@ package conffile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -45,37 +46,45 @@ type Seen struct {
 	at   time.Time
 }
 
-func (f *File) mode() fs.FileMode {
-	if f.Mode == 0 {
-		return 0o644
-	}
-	return f.Mode
-}
+// Self is the agent's own user and group, which is root except in tests.
+var Self = host.Owner{UID: os.Geteuid(), GID: os.Getegid()}
+
+func (f *File) mode() fs.FileMode    { return cmp.Or(f.Mode, 0o644) }
+func (f *File) dirMode() fs.FileMode { return cmp.Or(f.Mode, 0o755) }
 
 func (f *File) owner() host.Owner {
 	if f.Owner == nil {
-		return host.Owner{UID: os.Geteuid(), GID: os.Getegid()}
+		return Self
 	}
 	return *f.Owner
 }
 
-// secret reports whether others shall not read the file: then a diff does not show it either.
-func (f *File) secret() bool { return secret(f.mode()) }
-
-// secret is the same of a mode. What is on the disk may be more secret than what is wanted.
-func secret(mode fs.FileMode) bool { return mode&0o004 == 0 }
-
 // Check returns what is different, or "". It changes nothing on the machine.
 func Check(h *host.Host, f *File, seen *Seen) (string, error) {
-	st, err := h.StatPlain(f.Path)
+	if seen.unchanged(h, f) {
+		return "", nil
+	}
+	content, st, err := h.ReadRegular(f.Path, maxRead+1)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return missing(f), nil
-	case err == nil && !f.Absent && st.Mode&syscall.S_IFMT == syscall.S_IFREG:
-		return compare(&st, f, seen, func() ([]byte, error) { return Read(h, f.Path, maxRead) })
+	case err == nil && !f.Absent:
+		return compare(&st, content, f, seen), nil
 	}
 	return checkByWalk(h, f, seen)
 }
+
+// unchanged reports whether the cached comparison is still valid.
+func (s *Seen) unchanged(h *host.Host, f *File) bool {
+	// The desired owner can change too: an account may be recreated with another UID.
+	if f.Absent || s.at.IsZero() || time.Since(s.at) >= FullEvery || f.owner() != ownerOf(&s.stat) {
+		return false
+	}
+	st, err := Stat(h, f.Path)
+	return err == nil && same(&s.stat, &st)
+}
+
+func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
 
 // checkByWalk is the slow path of Check, for paths with symbolic links and files that are not regular.
 func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
@@ -99,7 +108,11 @@ func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("cannot inspect %s: no inode", f.Path)
 	}
-	return compare(st, f, seen, func() ([]byte, error) { return read(dir, base, f.Path, maxRead) })
+	content, err := read(dir, base, f.Path, maxRead)
+	if err != nil {
+		return "", err
+	}
+	return compare(st, content, f, seen), nil
 }
 
 func missing(f *File) string {
@@ -114,37 +127,31 @@ func (f *File) contents(now []byte, mode fs.FileMode) string {
 	if f.Secret != "" && !bytes.Equal(now, f.Content) {
 		return f.Path + ": content differs (" + f.Secret + ")"
 	}
-	return textdiff.Contents(f.Path, now, f.Content, !f.Public && (f.secret() || secret(mode)))
+	return textdiff.Contents(f.Path, now, f.Content, !f.Public && f.mode()&mode&0o004 == 0)
 }
 
-func compare(st *syscall.Stat_t, f *File, seen *Seen, read func() ([]byte, error)) (string, error) {
-	own := f.owner()
-	rightOwner := int(st.Uid) == own.UID && int(st.Gid) == own.GID
-	// The desired owner can change too: an account may be recreated with another UID.
-	if rightOwner && same(&seen.stat, st) && time.Since(seen.at) < FullEvery {
-		return "", nil
-	}
-	var diffs []string
-	if !rightOwner {
+// attributes returns how a file's owner and mode differ from the desired ones.
+func (f *File) attributes(st *syscall.Stat_t, mode fs.FileMode) (diffs []string) {
+	if own := f.owner(); own != ownerOf(st) {
 		diffs = append(diffs, fmt.Sprintf("%s: owner %d:%d, wanted %d:%d", f.Path, st.Uid, st.Gid, own.UID, own.GID))
 	}
-	got := Mode(st.Mode)
-	if got != f.mode() {
-		diffs = append(diffs, fmt.Sprintf("%s: mode %#o, wanted %#o", f.Path, unixMode(got), unixMode(f.mode())))
+	if got := Mode(st.Mode); got != mode {
+		diffs = append(diffs, fmt.Sprintf("%s: mode %#o, wanted %#o", f.Path, unixMode(got), unixMode(mode)))
 	}
-	content, err := read()
-	if err != nil {
-		return "", err
-	}
+	return diffs
+}
+
+func compare(st *syscall.Stat_t, content []byte, f *File, seen *Seen) string {
+	diffs := f.attributes(st, f.mode())
 	if !bytes.Equal(content, f.Content) {
-		diffs = append(diffs, f.contents(content, got))
+		diffs = append(diffs, f.contents(content, Mode(st.Mode)))
 	}
 	diff := textdiff.Join(diffs...)
 	// A second write within one clock tick would leave the same times, so recently written files are not cached.
 	if diff == "" && time.Since(time.Unix(st.Mtim.Unix())) > time.Second {
 		*seen = Seen{*st, time.Now()}
 	}
-	return diff, nil
+	return diff
 }
 
 func same(a, b *syscall.Stat_t) bool {
