@@ -189,7 +189,7 @@ func (a *Agent) wire(boot string) (err error) {
 	}
 	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Prefetch: c.Host.Units.Prefetch, Logger: c.Logger}
 	if c.Parts.Timers != nil {
-		if runner.Confirm, err = a.confirmer(boot); err != nil {
+		if runner.Confirm, err = a.confirmer(); err != nil {
 			return err
 		}
 		a.upgrader, err = upgrade.New(upgrade.Config{Host: c.Host, Programs: a.programs, Timers: c.Parts.Timers, Running: running(), BootID: boot, Logger: c.Logger})

@@ -81,11 +81,9 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		return answer, nil
 	}
 	return answer, func() {
-		timer := time.NewTimer(grace)
-		defer timer.Stop()
 		select {
 		case <-ctx.Done(): // the session ended
-		case <-timer.C:
+		case <-time.After(grace):
 		}
 		// The action may end the session, so only the agent's shutdown cancels it.
 		life, cancel := context.WithCancel(context.WithoutCancel(ctx))

@@ -27,7 +27,7 @@ const watchdogSlack = 30 * time.Second
 const upgradeResource = "agent/upgrade"
 
 // confirmer creates the guard for changes that can cut the machine off.
-func (a *Agent) confirmer(boot string) (converge.Confirmer, error) {
+func (a *Agent) confirmer() (converge.Confirmer, error) {
 	listening := func(ctx context.Context) {
 		if a.config.Parts.Confirm == nil {
 			return
@@ -76,9 +76,7 @@ func (a *Agent) handleSessions(ctx context.Context) error {
 		defer reporting.Wait()
 		reporting.Go(func() { a.reportFailedUpgrade(ctx) })
 		if left, ok := a.upgrader.Left(); ok {
-			timer := time.NewTimer(left + watchdogSlack)
-			defer timer.Stop()
-			overdue = timer.C
+			overdue = time.After(left + watchdogSlack)
 		}
 	}
 	for {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -173,11 +174,7 @@ func (f *statusFile) proven(set []*agentv1.Proof) {
 		state := strings.ToLower(strings.TrimPrefix(p.State.String(), "PROOF_STATE_"))
 		list[i] = ProofStatus{p.Assumption, p.Machine, state, p.Expected, p.Found, p.Remedy}
 	}
-	f.change(func(s *Status) {
-		if !slices.Equal(s.Proofs, list) {
-			s.Proofs = list
-		}
-	})
+	f.change(func(s *Status) { s.Proofs = list })
 }
 
 // ReadStatus reads the status of the agent on a machine.
@@ -240,8 +237,9 @@ func (s *Status) printSafety(p func(format string, args ...any)) {
 	if s.Confirm.Pending != "" {
 		p("change\t%s waits to be confirmed", s.Confirm.Pending)
 	}
-	for name, no := range s.Confirm.Rejected {
-		p("rolled back\t%s until %s: %s", name, no.Until.Format(time.DateTime), oneLine(no.Why))
+	for _, name := range slices.Sorted(maps.Keys(s.Confirm.Rejected)) {
+		change := s.Confirm.Rejected[name]
+		p("rolled back\t%s until %s: %s", name, change.Until.Format(time.DateTime), oneLine(change.Why))
 	}
 	for _, e := range s.Events {
 		if state := fmt.Sprintf("%d watched, %d events", e.Watched, e.Events); e.Error != "" {

@@ -191,15 +191,7 @@ func (s *pass) units() []string {
 
 // due reports whether a resource was picked or has a predecessor that changed.
 func (s *pass) due(i int) bool {
-	if s.picked == nil || s.picked[i] {
-		return true
-	}
-	for _, j := range s.graph.before[i] {
-		if s.moved[j] {
-			return true
-		}
-	}
-	return false
+	return s.picked == nil || s.picked[i] || firstOf(s.graph.before[i], s.moved) >= 0
 }
 
 // firstOf returns the first index that is in a set, or -1.

@@ -75,11 +75,8 @@ func (s *schedule) lost(now time.Time) {
 
 // at returns when the resource is due, ignoring full checks.
 func (p *place) at() time.Time {
-	if p.touched.IsZero() {
-		return p.retry
-	}
 	// Events do not shorten the back-off, because the failed attempts may cause them.
-	if !p.retry.IsZero() {
+	if p.touched.IsZero() || !p.retry.IsZero() {
 		return p.retry
 	}
 	if slow := p.repaired.Add(p.slow); p.slow > 0 && slow.After(p.due) {

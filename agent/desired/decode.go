@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
-	"maps"
 	"slices"
 	"strings"
 
@@ -105,9 +104,7 @@ func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool)) (*State, 
 		for _, m := range members {
 			m.Ready = ready[slot{pool, m.GetIndex()}]
 		}
-	}
-	for _, pool := range slices.Sorted(maps.Keys(s.Members)) {
-		slices.SortStableFunc(s.Members[pool], func(a, b *agentv1.Member) int { return cmp.Compare(a.GetIndex(), b.GetIndex()) })
+		slices.SortStableFunc(members, func(a, b *agentv1.Member) int { return cmp.Compare(a.GetIndex(), b.GetIndex()) })
 	}
 	if err := s.validate(); err != nil {
 		return nil, err

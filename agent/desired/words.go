@@ -56,9 +56,7 @@ func isVersion(s string) bool {
 	return s == "" || s[0] >= '0' && s[0] <= '9' && letters(s, ".+:~-")
 }
 
-func isUser(s string) bool {
-	return within(s, 1, 32) && lowers(s, "_-.") && s[0] != '-' && s[0] != '.' && (s[0] < '0' || s[0] > '9')
-}
+func isUser(s string) bool { return isOwner(s) && lowers(s, "_-.") }
 
 // isOwner is like isUser, but allows upper case, which packages use in names such as Debian-exim.
 func isOwner(s string) bool {

@@ -79,6 +79,15 @@ func (Processes) Stream(ctx context.Context, c Command, stdout, stderr io.Writer
 	return 0, fmt.Errorf("cannot run %s: %w", c.Path, err)
 }
 
+// run runs a command and turns a non-zero exit code into an error.
+func (h Host) run(ctx context.Context, path string, args ...string) error {
+	r, err := h.Commands.Run(ctx, Command{Path: path, Args: args})
+	if err == nil && r.Exit != 0 {
+		err = fmt.Errorf("exit %d: %s", r.Exit, strings.TrimSpace(string(r.Stderr)))
+	}
+	return err
+}
+
 // lookPath finds a program on searchPath, whatever PATH the agent itself was started with.
 func lookPath(name string) (string, error) {
 	if strings.Contains(name, "/") {

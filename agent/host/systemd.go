@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -195,56 +196,51 @@ func (s *Systemd) job(ctx context.Context, verb, name string, f jobFunc) error {
 
 // Enable implements Units.
 func (s *Systemd) Enable(ctx context.Context, name string) error {
-	if done, err := s.initScript(ctx, "enable", name); done {
+	return s.changeUnitFile(ctx, "enable", name, func(conn *dbus.Conn) error {
+		if s.isInitScript(ctx, conn, name) {
+			return s.host.run(ctx, sysvInstall, "enable", initScript(name))
+		}
+		_, _, err := conn.EnableUnitFilesContext(ctx, []string{name}, false, false)
 		return err
-	}
-	conn, err := s.connect(ctx)
-	if err != nil {
-		return err
-	}
-	if _, _, err := conn.EnableUnitFilesContext(ctx, []string{name}, false, false); err != nil {
-		return fmt.Errorf("cannot enable unit %s: %w", name, err)
-	}
-	return s.DaemonReload(ctx)
+	})
 }
 
 // Disable implements Units.
 func (s *Systemd) Disable(ctx context.Context, name string) error {
-	if done, err := s.initScript(ctx, "disable", name); done {
+	return s.changeUnitFile(ctx, "disable", name, func(conn *dbus.Conn) error {
+		if s.isInitScript(ctx, conn, name) {
+			return s.host.run(ctx, sysvInstall, "disable", initScript(name))
+		}
+		_, err := conn.DisableUnitFilesContext(ctx, []string{name}, false)
 		return err
-	}
-	conn, err := s.connect(ctx)
-	if err != nil {
-		return err
-	}
-	if _, err := conn.DisableUnitFilesContext(ctx, []string{name}, false); err != nil {
-		return fmt.Errorf("cannot disable unit %s: %w", name, err)
-	}
-	return s.DaemonReload(ctx)
+	})
 }
 
 // Mask implements Units.
 func (s *Systemd) Mask(ctx context.Context, name string) error {
-	conn, err := s.connect(ctx)
-	if err != nil {
+	return s.changeUnitFile(ctx, "mask", name, func(conn *dbus.Conn) error {
+		_, err := conn.MaskUnitFilesContext(ctx, []string{name}, false, false)
 		return err
-	}
-	if _, err := conn.MaskUnitFilesContext(ctx, []string{name}, false, false); err != nil {
-		return fmt.Errorf("cannot mask unit %s: %w", name, err)
-	}
-	return s.DaemonReload(ctx)
+	})
 }
 
 // Unmask implements Units.
 func (s *Systemd) Unmask(ctx context.Context, name string) error {
+	return s.changeUnitFile(ctx, "unmask", name, func(conn *dbus.Conn) error {
+		_, persistent := conn.UnmaskUnitFilesContext(ctx, []string{name}, false)
+		_, untilBoot := conn.UnmaskUnitFilesContext(ctx, []string{name}, true)
+		return cmp.Or(persistent, untilBoot)
+	})
+}
+
+// changeUnitFile calls change and then reloads the unit files.
+func (s *Systemd) changeUnitFile(ctx context.Context, verb, name string, change func(*dbus.Conn) error) error {
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
-	for _, untilBoot := range []bool{false, true} {
-		if _, err := conn.UnmaskUnitFilesContext(ctx, []string{name}, untilBoot); err != nil {
-			return fmt.Errorf("cannot unmask unit %s: %w", name, err)
-		}
+	if err := change(conn); err != nil {
+		return fmt.Errorf("cannot %s unit %s: %w", verb, name, err)
 	}
 	return s.DaemonReload(ctx)
 }
@@ -261,24 +257,13 @@ func (s *Systemd) DaemonReload(ctx context.Context) error {
 	return nil
 }
 
-// initScript enables or disables a unit that systemd-sysv-generator(8) made, as systemctl does.
-func (s *Systemd) initScript(ctx context.Context, verb, name string) (bool, error) {
-	conn, err := s.connect(ctx)
-	if err != nil {
-		return true, err
-	}
+// sysvInstall is the program with which systemctl enables and disables init scripts.
+const sysvInstall = "/lib/systemd/systemd-sysv-install"
+
+// isInitScript reports whether systemd-sysv-generator(8) made the unit.
+func (s *Systemd) isInitScript(ctx context.Context, conn *dbus.Conn, name string) bool {
 	file, err := conn.GetUnitPropertyContext(ctx, name, "UnitFileState")
-	if err != nil || file.Value.Value() != "generated" || !s.exists("/etc/init.d/"+initScript(name)) {
-		return false, nil
-	}
-	r, err := s.host.Commands.Run(ctx, Command{Path: "/lib/systemd/systemd-sysv-install", Args: []string{verb, initScript(name)}})
-	if err == nil && r.Exit != 0 {
-		err = fmt.Errorf("exit %d: %s", r.Exit, strings.TrimSpace(string(r.Stderr)))
-	}
-	if err != nil {
-		return true, fmt.Errorf("cannot %s unit %s: %w", verb, name, err)
-	}
-	return true, s.DaemonReload(ctx)
+	return err == nil && file.Value.Value() == "generated" && s.exists("/etc/init.d/"+initScript(name))
 }
 
 // exists reports whether anything matches a pattern of filepath.Match below the root.

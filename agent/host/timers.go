@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -17,11 +16,7 @@ func (t Timers) Arm(ctx context.Context, name string, after time.Duration, comma
 		return err
 	}
 	args := []string{"--quiet", "--collect", "--unit=" + name, "--on-active=" + strconv.Itoa(int(after.Seconds())), "--timer-property=AccuracySec=1s", "--"}
-	r, err := t.Host.Commands.Run(ctx, Command{Path: "systemd-run", Args: append(args, command...)})
-	if err == nil && r.Exit != 0 {
-		err = fmt.Errorf("exit %d: %s", r.Exit, strings.TrimSpace(string(r.Stderr)))
-	}
-	if err != nil {
+	if err := t.Host.run(ctx, "systemd-run", append(args, command...)...); err != nil {
 		return fmt.Errorf("cannot arm timer %s: %w", name, err)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -107,24 +108,14 @@ func tableOf(kind uint16, body []byte) string {
 }
 
 // network watches links, addresses and routes. It has one name, which is empty.
-type network struct {
-	mu     sync.Mutex
-	wanted bool
-}
+type network struct{ wanted atomic.Bool }
 
-func (w *network) set(names []string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.wanted = len(names) > 0
-}
+func (w *network) set(names []string) { w.wanted.Store(len(names) > 0) }
 
 func (w *network) run(ctx context.Context, t sink) error {
 	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE
 	return listen(ctx, unix.NETLINK_ROUTE, groups, t.lost, func(uint16, []byte) {
-		w.mu.Lock()
-		wanted := w.wanted
-		w.mu.Unlock()
-		if wanted {
+		if w.wanted.Load() {
 			t.touch("")
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -158,11 +157,7 @@ func (u *units) affectedUnits(s *dbus.Signal) []string {
 	defer u.mu.Unlock()
 	switch s.Name {
 	case manager + ".UnitFilesChanged":
-		var all []string
-		for _, name := range u.names {
-			all = append(all, name)
-		}
-		return all
+		return slices.Collect(maps.Values(u.names))
 	case properties + ".PropertiesChanged":
 		if name, ok := u.names[s.Path]; ok && u.propertyChanged(s) {
 			return []string{name}
@@ -210,7 +205,7 @@ func connectBus(ctx context.Context) (bus, error) {
 	if failed != nil {
 		return nil, err
 	}
-	if failed := direct.Auth([]dbus.Auth{dbus.AuthExternal(strconv.Itoa(0))}); failed != nil {
+	if failed := direct.Auth([]dbus.Auth{dbus.AuthExternal("0")}); failed != nil {
 		direct.Close()
 		return nil, errors.Join(err, failed)
 	}

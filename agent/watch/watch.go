@@ -164,12 +164,10 @@ func (w *Watcher) superviseSource(ctx context.Context, kind converge.TriggerKind
 			reported = text
 			w.config.Logger.Warn("an event source stopped; its drift is found only by the full check", "source", kind, "error", err)
 		}
-		timer := time.NewTimer(retry)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return
-		case <-timer.C:
+		case <-time.After(retry):
 		}
 		retry = min(2*retry, lastRetry)
 	}

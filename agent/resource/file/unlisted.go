@@ -2,9 +2,6 @@ package file
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"path"
 	"slices"
 	"sync"
@@ -42,16 +39,9 @@ func (n *notes) recordParents(to string) error {
 }
 
 // read returns the recorded paths. A corrupt record counts as empty, so its files are left alone.
-func (n *notes) read() ([]string, error) {
-	b, err := conffile.Read(n.host, notesPath, maxNotes)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	var paths []string
-	if json.Unmarshal(b, &paths) != nil {
-		return nil, nil
-	}
-	return paths, nil
+func (n *notes) read() (paths []string, err error) {
+	err = conffile.LoadJSON(n.host, notesPath, maxNotes, &paths)
+	return paths, err
 }
 
 // set adds or removes a path.
@@ -67,11 +57,7 @@ func (n *notes) set(name string, ours bool) error {
 	} else {
 		paths = slices.DeleteFunc(paths, func(p string) bool { return p == name })
 	}
-	b, err := json.Marshal(paths)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(n.host, &conffile.File{Path: notesPath, Content: append(b, '\n'), Mode: 0o600})
+	return conffile.SaveJSON(n.host, notesPath, paths)
 }
 
 // left returns a resource for each recorded path that is no longer in the manifest.

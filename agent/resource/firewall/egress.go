@@ -1,10 +1,9 @@
 package firewall
 
 import (
+	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/netip"
 	"net/url"
@@ -64,14 +63,14 @@ func (e exits) equal(o exits) bool {
 // readExits reads the destinations from the agent's files.
 func readExits(h *host.Host) (exits, error) {
 	var e exits
-	upstreams, err := conffile.Read(h, conffile.UpstreamsPath, maxRecord)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	upstreams, err := conffile.ReadOptional(h, conffile.UpstreamsPath, maxRecord)
+	if err != nil {
 		return e, err
 	}
 	e.upstreams = strings.Fields(string(upstreams))
 	for _, path := range []string{bootstrapPath, identityPath} {
-		content, err := conffile.Read(h, path, maxRules)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		content, err := conffile.ReadOptional(h, path, maxRules)
+		if err != nil {
 			return e, err
 		}
 		var places struct {
@@ -125,13 +124,7 @@ func (w *writer) management(e exits) error {
 		rules = append(rules, endpointRule("time", net.JoinHostPort(server, strconv.Itoa(ntpPort)), "udp"))
 	}
 	if proxy, err := url.Parse(m.GetHttpProxy()); err == nil && proxy.Hostname() != "" {
-		port := proxy.Port()
-		if port == "" {
-			port = map[string]string{"https": "443"}[proxy.Scheme]
-		}
-		if port == "" {
-			port = "80"
-		}
+		port := cmp.Or(proxy.Port(), map[string]string{"https": "443"}[proxy.Scheme], "80")
 		rules = append(rules, endpointRule("proxy", net.JoinHostPort(proxy.Hostname(), port), "tcp"))
 	}
 	for i, r := range rules {

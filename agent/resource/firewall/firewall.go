@@ -2,9 +2,7 @@ package firewall
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 	"time"
 
@@ -151,8 +149,8 @@ func (f *firewall) checkFile(i int) (string, error) {
 	if err != nil || d == "" || file.Absent || file.Path != rulesPath {
 		return d, err
 	}
-	old, err := conffile.Read(f.host, rulesPath, maxRules)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	old, err := conffile.ReadOptional(f.host, rulesPath, maxRules)
+	if err != nil {
 		return "", err
 	}
 	if shown := textdiff.Contents("table inet "+table, old, file.Content, false); shown != "" {
@@ -184,8 +182,8 @@ func (f *firewall) checkKernel() (change, error) {
 	if now == nil {
 		return change{diff: "table inet " + table + ": missing in the kernel"}, nil
 	}
-	last, err := readRecord(f.host)
-	switch {
+	var last record
+	switch err := conffile.LoadJSON(f.host, recordPath, maxRecord, &last); {
 	case err != nil:
 		return change{}, err
 	case last.Rules != f.policy:
@@ -244,7 +242,7 @@ func (f *firewall) load(ctx context.Context) error {
 	if now == nil {
 		return errs.New(errs.Internal, "cannot load the firewall: nft succeeded, and the kernel has no table inet %s", table)
 	}
-	return writeRecord(f.host, record{Rules: f.policy, Kernel: now.fingerprint})
+	return conffile.SaveJSON(f.host, recordPath, record{Rules: f.policy, Kernel: now.fingerprint})
 }
 
 // disable removes our table and its boot unit.

@@ -4,25 +4,18 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"net/netip"
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/converge"
-	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/port"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// sshPort must stay reachable, as the administrator's last resort.
-const sshPort = port.SSH
-
 // Guard implements converge.Guarded. A change of pool membership does not change the fingerprint.
 func (f *firewall) Guard() converge.Guard {
-	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{sshPort}}
+	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{port.SSH}}
 	if f.enabled {
 		g.Fingerprint = "broken"
 		if f.render() == nil {
@@ -90,28 +83,8 @@ type record struct {
 	Kernel string `json:"kernel"`
 }
 
-func readRecord(h *host.Host) (record, error) {
-	var r record
-	content, err := conffile.Read(h, recordPath, maxRecord)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return r, err
-	}
-	if json.Unmarshal(content, &r) != nil {
-		return record{}, nil // a corrupt record causes a reload
-	}
-	return r, nil
-}
-
-func writeRecord(h *host.Host, r record) error {
-	content, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return conffile.Apply(h, &conffile.File{Path: recordPath, Content: append(content, '\n'), Mode: 0o600})
-}
-
 // sum is the SHA-256 of a text, in hexadecimal.
-func sum[T string | []byte](text T) string {
+func sum(text string) string {
 	s := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(s[:])
 }

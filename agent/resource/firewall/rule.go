@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -15,8 +16,7 @@ const (
 	// confirmPort is where peers and servers confirm that a change did not cut the machine off.
 	confirmPort = port.Greeting
 	// vpnLink is the interface of the VPN.
-	vpnLink        = "pvn0"
-	defaultVPNPort = port.WireGuard
+	vpnLink = "pvn0"
 )
 
 // confirmRule allows the confirmation from the machine's own network, its pool and the servers.
@@ -34,12 +34,7 @@ func confirmRule(m *agentv1.MachineComponent) *agentv1.FirewallRule {
 	return r
 }
 
-func vpnPort(v *agentv1.VpnMember) uint32 {
-	if v.Port == 0 {
-		return defaultVPNPort
-	}
-	return v.Port
-}
+func vpnPort(v *agentv1.VpnMember) uint32 { return cmp.Or(v.Port, port.WireGuard) }
 
 // direction holds the nft keywords for the remote end of inbound or outbound traffic.
 type direction struct {
@@ -225,10 +220,7 @@ func sources(cidrs []string) (v4, v6 []netip.Prefix, err error) {
 		all = append(all, p.Masked())
 	}
 	slices.SortFunc(all, func(a, b netip.Prefix) int {
-		if a.Bits() != b.Bits() {
-			return a.Bits() - b.Bits()
-		}
-		return a.Addr().Compare(b.Addr())
+		return cmp.Or(a.Bits()-b.Bits(), a.Addr().Compare(b.Addr()))
 	})
 	for _, p := range all {
 		list := &v6

@@ -153,8 +153,8 @@ func (a *account) ourKeys(u accounts.User, known origin, listed []string) ([]str
 	if a.exclusive(known) {
 		return listed, nil
 	}
-	now, err := conffile.Read(a.host, keysPath(u), maxKeys)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	now, err := conffile.ReadOptional(a.host, keysPath(u), maxKeys)
+	if err != nil {
 		return nil, err
 	}
 	theirs := lines(strings.Split(string(now), "\n"))

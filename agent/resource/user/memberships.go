@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
-	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -110,8 +109,7 @@ func (m *memberships) Apply(ctx context.Context) error {
 	}
 	for _, user := range slices.Sorted(maps.Keys(stale)) {
 		for _, g := range stale[user] {
-			_, err := command.Run(ctx, m.host, host.Command{Path: "gpasswd", Args: []string{"--delete", user, g}, Timeout: accountTimeout})
-			if err != nil {
+			if err := run(ctx, m.host, "gpasswd", "--delete", user, g); err != nil {
 				return fmt.Errorf("cannot remove account %s from group %s: %w", user, g, err)
 			}
 		}

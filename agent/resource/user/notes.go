@@ -3,8 +3,6 @@ package user
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
-	"io/fs"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
@@ -24,8 +22,8 @@ type notes[T any] struct {
 
 // view returns the records, which the caller must not modify. A corrupt file counts as empty, so its accounts are left alone.
 func (n *notes[T]) view() (map[string]T, error) {
-	b, err := conffile.Read(n.host, n.path, maxNotes)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	b, err := conffile.ReadOptional(n.host, n.path, maxNotes)
+	if err != nil {
 		return nil, err
 	}
 	if n.decoded == nil || !bytes.Equal(b, n.content) {
@@ -43,6 +41,7 @@ func (n *notes[T]) load() (map[string]T, error) {
 	return n.view()
 }
 
+// save writes the file even without records, because its existence shows that Adopt has run.
 func (n *notes[T]) save(noted map[string]T) error {
 	b, err := json.Marshal(noted)
 	if err != nil {

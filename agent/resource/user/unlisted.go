@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 	"strconv"
@@ -122,15 +121,7 @@ func (g *unlisted) Apply(ctx context.Context) error {
 	if used, err := g.userData(known.Home); err != nil || used != "" || known.Home == "" {
 		return err
 	}
-	dir, base, err := conffile.Parent(g.host, known.Home, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.RemoveAll(base)
+	return conffile.RemoveAll(g.host, known.Home)
 }
 
 // userData returns an entry of a home directory that is neither a copy from /etc/skel nor an empty directory, or "".
@@ -178,13 +169,11 @@ func (g *unlisted) runningService(u accounts.User) (string, error) {
 		}
 		// The last line is that of the unified hierarchy, or of systemd's own (cgroups(7)).
 		group, err := conffile.Read(g.host, "/proc/"+pid+"/cgroup", maxSkel)
-		if err != nil {
+		if err != nil || strings.Contains(string(group), "/user.slice/") {
 			continue
 		}
 		for element := range strings.SplitSeq(strings.TrimSpace(string(group)), "/") {
-			switch {
-			case element == "user.slice", element == "ssh.service", element == "sshd.service":
-			case strings.HasSuffix(element, ".service") && !strings.Contains(string(group), "/user.slice/"):
+			if strings.HasSuffix(element, ".service") && element != "ssh.service" && element != "sshd.service" {
 				return element, nil
 			}
 		}

@@ -257,7 +257,7 @@ func (a *account) makeGroups(ctx context.Context, db *accounts.DB) error {
 		if _, ok := db.Group(g); ok {
 			continue
 		}
-		if err := a.run(ctx, "groupadd", g); err != nil {
+		if err := run(ctx, a.host, "groupadd", g); err != nil {
 			return fmt.Errorf("cannot add group %s: %w", g, err)
 		}
 		if err := a.accounts.NoteGroup(g, true); err != nil {
@@ -299,7 +299,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 	if a.want.Home != "" {
 		args = append(args, "--home-dir", a.want.Home)
 	}
-	if err := a.run(ctx, "useradd", append(args, a.want.Name)...); err != nil {
+	if err := run(ctx, a.host, "useradd", append(args, a.want.Name)...); err != nil {
 		return fmt.Errorf("cannot add account %s: %w", a.want.Name, err)
 	}
 	return nil
@@ -336,7 +336,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 	if len(args) == 0 {
 		return nil
 	}
-	if err := a.run(ctx, "usermod", append(args, a.want.Name)...); err != nil {
+	if err := run(ctx, a.host, "usermod", append(args, a.want.Name)...); err != nil {
 		return fmt.Errorf("cannot change account %s: %w", a.want.Name, err)
 	}
 	return nil
@@ -357,10 +357,6 @@ func remove(ctx context.Context, h *host.Host, db *accounts.DB, u accounts.User)
 		return fmt.Errorf("cannot remove account %s: %w", u.Name, err)
 	}
 	return nil
-}
-
-func (a *account) run(ctx context.Context, path string, args ...string) error {
-	return run(ctx, a.host, path, args...)
 }
 
 func run(ctx context.Context, h *host.Host, path string, args ...string) error {

@@ -99,7 +99,7 @@ func (w *walk) step(element string, create bool) error {
 
 // followLink follows a link, provided that the agent's user owns it.
 func (w *walk) followLink(element string, info fs.FileInfo) error {
-	if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != os.Geteuid() {
+	if int(statOf(info).Uid) != Self.UID {
 		return fmt.Errorf("refusing to follow %s, a symbolic link of another user", element)
 	}
 	if w.links++; w.links > maxLinks {
@@ -142,13 +142,7 @@ func mkdir(dir *os.Root, name string, owner *host.Owner) error {
 
 // elements splits a path; "." and empty elements are left out.
 func elements(name string) []string {
-	var list []string
-	for e := range strings.SplitSeq(name, "/") {
-		if e != "" && e != "." {
-			list = append(list, e)
-		}
-	}
-	return list
+	return slices.DeleteFunc(strings.Split(name, "/"), func(e string) bool { return e == "" || e == "." })
 }
 
 // Open opens a file for reading, and follows links as Read does. It does not block on a pipe.

@@ -104,7 +104,7 @@ func CheckLink(h *host.Host, name, target string, owner *host.Owner) (string, er
 	if now != target {
 		return name + ":\n-link to " + now + "\n+link to " + target, nil
 	}
-	if st, ok := info.Sys().(*syscall.Stat_t); ok && owner != nil && (int(st.Uid) != owner.UID || int(st.Gid) != owner.GID) {
+	if st := statOf(info); owner != nil && *owner != ownerOf(st) {
 		return fmt.Sprintf("%s: owner %d:%d, wanted %d:%d", name, st.Uid, st.Gid, owner.UID, owner.GID), nil
 	}
 	return "", nil
@@ -173,10 +173,7 @@ func Save(h *host.Host, name string) (converge.SavedFile, error) {
 	case !info.Mode().IsRegular():
 		return saved, errs.New(errs.Conflict, "cannot save %s: not a regular file", name)
 	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return saved, fmt.Errorf("cannot save %s: no inode", name)
-	}
+	st := statOf(info)
 	saved.Mode, saved.UID, saved.GID = unixMode(info.Mode()&^fs.ModeType), int(st.Uid), int(st.Gid)
 	saved.Content, err = read(dir, base, name, maxRead)
 	return saved, err

@@ -104,15 +104,11 @@ func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
 	case !info.Mode().IsRegular():
 		return f.Path + ": not a regular file", nil
 	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return "", fmt.Errorf("cannot inspect %s: no inode", f.Path)
-	}
 	content, err := read(dir, base, f.Path, maxRead)
 	if err != nil {
 		return "", err
 	}
-	return compare(st, content, f, seen), nil
+	return compare(statOf(info), content, f, seen), nil
 }
 
 func missing(f *File) string {

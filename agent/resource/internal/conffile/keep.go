@@ -149,7 +149,7 @@ func GiveBack(h *host.Host, name string) error {
 	kept := keptPath(name)
 	was, err := Save(h, kept)
 	if err == nil && was.Link == unknown {
-		return Apply(h, &File{Path: kept, Absent: true})
+		return Remove(h, kept)
 	}
 	if !Exists(h, kept) {
 		return nil
@@ -209,7 +209,7 @@ func putBack(h *host.Host, name string) (bool, error) {
 			return false, fmt.Errorf("cannot restore %s: %w", name, err)
 		}
 	}
-	return there, Apply(h, &File{Path: kept, Absent: true})
+	return there, Remove(h, kept)
 }
 
 // move renames a backup to its original path, or copies it across file systems.
@@ -266,9 +266,5 @@ func copyFile(from *os.Root, base string, info fs.FileInfo, to *os.Root, place s
 	if err != nil {
 		return err
 	}
-	a := host.Attributes{Mode: info.Mode() &^ fs.ModeType}
-	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		a.Owner = &host.Owner{UID: int(st.Uid), GID: int(st.Gid)}
-	}
-	return host.WriteFile(to, place, content, a)
+	return host.WriteFile(to, place, content, host.Attributes{Mode: info.Mode() &^ fs.ModeType, Owner: new(ownerOf(statOf(info)))})
 }

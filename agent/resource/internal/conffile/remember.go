@@ -25,11 +25,7 @@ func Remember(h *host.Host, note string, paths ...string) error {
 		}
 		saved = append(saved, f)
 	}
-	b, err := json.Marshal(saved)
-	if err != nil {
-		return err
-	}
-	return Apply(h, &File{Path: note, Content: append(b, '\n'), Mode: 0o600})
+	return SaveJSON(h, note, saved)
 }
 
 // Remembered returns the files that Remember saved, in order. It is nil if the note is missing, and empty if they are unknown.

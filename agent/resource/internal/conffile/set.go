@@ -2,7 +2,6 @@ package conffile
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"path"
 	"slices"
@@ -146,11 +145,10 @@ func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
 	if info == nil {
 		return st, &fs.PathError{Op: "stat", Path: name, Err: fs.ErrNotExist}
 	}
-	if s, ok := info.Sys().(*syscall.Stat_t); ok {
-		return *s, nil
-	}
-	return st, fmt.Errorf("cannot inspect %s: no inode", name)
+	return *statOf(info), nil
 }
+
+func statOf(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }
 
 // IsLink reports whether a path is a symbolic link.
 func IsLink(h *host.Host, name string) bool {
