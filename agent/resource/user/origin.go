@@ -2,6 +2,8 @@ package user
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,7 +14,6 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -102,23 +103,12 @@ func (o *origins) forget(name string) error {
 // Name implements converge.Resource.
 func (o *origins) Name() string { return "user/left" }
 
-// left returns accounts that are no longer listed, with the keys they should keep.
-func (o *origins) left(noted map[string]origin) (map[string]*conffile.File, error) {
-	db, err := o.accounts.Load()
-	if err != nil {
-		return nil, err
-	}
-	files := make(map[string]*conffile.File)
-	for name, known := range noted {
+// withStaleKeys returns the sorted names of unlisted accounts that still have managed keys.
+func (o *origins) withStaleKeys(db *accounts.DB, noted map[string]origin) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(noted)), func(name string) bool {
 		u, ok := db.User(name)
-		if o.listed[name] || !ok || u.UID != known.UID || len(known.Keys) == 0 || !usable(u.Home) {
-			continue
-		}
-		if files[name], err = merged(o.notes.host, u, nil, known.Keys); err != nil {
-			return nil, err
-		}
-	}
-	return files, nil
+		return o.listed[name] || !ok || u.UID != noted[name].UID || len(noted[name].Keys) == 0 || !usable(u.Home)
+	})
 }
 
 // Check implements converge.Resource.
@@ -129,14 +119,17 @@ func (o *origins) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	left, err := o.left(noted)
-	if err != nil || len(left) == 0 {
+	db, err := o.accounts.Load()
+	if err != nil {
 		return converge.Diff{}, err
 	}
-	return converge.Diff{Text: textdiff.Bound("ssh keys of accounts that are not listed: " + strings.Join(slices.Sorted(maps.Keys(left)), ", "))}, nil
+	if names := o.withStaleKeys(db, noted); len(names) > 0 {
+		return converge.Diff{Text: "ssh keys of accounts that are not listed: " + strings.Join(names, ", ")}, nil
+	}
+	return converge.Diff{}, nil
 }
 
-// Apply implements converge.Resource.
+// Apply implements converge.Resource. A failure in one home directory does not delay the revocation of other accounts' keys.
 func (o *origins) Apply(context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -144,27 +137,30 @@ func (o *origins) Apply(context.Context) error {
 	if err != nil {
 		return err
 	}
-	left, err := o.left(noted)
-	if err != nil {
-		return err
-	}
-	for name, f := range left {
-		if err := conffile.Apply(o.notes.host, f); err != nil {
-			return err
-		}
-		known := noted[name]
-		known.Keys = nil
-		noted[name] = known
-	}
 	db, err := o.accounts.Load()
 	if err != nil {
 		return err
+	}
+	var failed error
+	for _, name := range o.withStaleKeys(db, noted) {
+		u, _ := db.User(name)
+		known := noted[name]
+		f, err := merged(o.notes.host, u, nil, known.Keys)
+		if err == nil {
+			err = conffile.Apply(o.notes.host, f)
+		}
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("cannot revoke the ssh keys of %s: %w", name, err))
+			continue
+		}
+		known.Keys = nil
+		noted[name] = known
 	}
 	maps.DeleteFunc(noted, func(name string, known origin) bool {
 		u, ok := db.User(name)
 		return !ok || u.UID != known.UID || !known.Made && len(known.Keys) == 0 && known.Before == nil
 	})
-	return o.notes.save(noted)
+	return errors.Join(failed, o.notes.save(noted))
 }
 
 // Adopt runs once and records the accounts of s that an earlier agent managed without keeping records. That agent allowed only the

@@ -103,3 +103,26 @@ func TestWhatWeChangedOfAnAccountComesBack(t *testing.T) {
 		t.Errorf("again: %q, passwd %s", got, m.read("etc/passwd"))
 	}
 }
+
+func TestOneBrokenHomeDoesNotKeepOthersKeys(t *testing.T) {
+	m := newMachine(t)
+	keys := []string{"ssh-ed25519 OURS"}
+	for _, r := range m.resources(&agentv1.User{Name: "ada", SshKeys: keys}, &agentv1.User{Name: "zoe", SshKeys: keys})[:2] {
+		m.settle(r)
+	}
+	if err := os.RemoveAll(filepath.Join(m.host.Root, "home/ada/.ssh")); err != nil {
+		t.Fatal(err)
+	}
+	m.write("home/ada/.ssh", "not a directory")
+
+	revoke := m.resources()[0]
+	if d, err := revoke.Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "ada, zoe") {
+		t.Errorf("check: %q, %v", d.Text, err)
+	}
+	if err := revoke.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "ssh keys of ada") {
+		t.Errorf("apply: %v", err)
+	}
+	if left, err := m.host.ReadFile("/home/zoe/.ssh/authorized_keys"); err == nil {
+		t.Errorf("zoe still has %q", left)
+	}
+}
