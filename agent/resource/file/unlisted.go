@@ -114,6 +114,9 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 
 // Interrupts implements converge.Interrupting: services that were started with the file are restarted without it.
 func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
+	if !conffile.Exists(g.host, g.path) && !conffile.Kept(g.host, g.path) {
+		return "", nil // only the record changes
+	}
 	units, err := g.pool.StartedWith(ctx, g.path)
 	return starts.Restart(units, g.path+" is not listed any more"), err
 }

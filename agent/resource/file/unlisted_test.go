@@ -149,3 +149,28 @@ func TestWhatWasUnwantedDoesNotComeBack(t *testing.T) {
 		t.Errorf("the directory: %v", err)
 	}
 }
+
+// A path that was already missing when it left the manifest is no longer the agent's.
+func TestLaterFileAtAnUnlistedPathStays(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	apply := func(files ...*agentv1.File) {
+		t.Helper()
+		for _, r := range file.New(state(files...), &h) {
+			d, err := r.Check(t.Context())
+			if err == nil && !d.Empty() {
+				err = r.Apply(t.Context())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	apply(&agentv1.File{Path: "/f", Source: &agentv1.File_Content{Content: []byte("managed")}})
+	apply(&agentv1.File{Path: "/f", Source: &agentv1.File_Absent{Absent: true}})
+	apply()
+	hosttest.Write(t, h, "f", "written by hand")
+	apply()
+	if _, err := h.ReadFile("/f"); err != nil {
+		t.Error(err)
+	}
+}

@@ -184,7 +184,8 @@ func Returns(h *host.Host, name string) string {
 	now, err := Stat(h, name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return ""
+		// The record must still be dropped, or a later file at this path would be removed.
+		return "it is already absent"
 	case err == nil && now.Mode&syscall.S_IFMT == syscall.S_IFDIR:
 		if list, err := readDir(h, name); err != nil || len(list) > 0 {
 			return "it stays, with its contents"
