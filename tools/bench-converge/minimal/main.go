@@ -1,9 +1,9 @@
-// Command minimal is the yardstick of bench-converge: the least that a program can do which checks the state that all systems
-// are compared on, by hand for it alone, in Go, and knows no more. It runs nothing: nftables is asked by netlink.
+// Command minimal is the lower bound in bench-converge: a hand-written checker for that benchmark's state only. It starts no
+// processes, and reads nftables over netlink.
 //
 //	minimal STATE FINGERPRINT
 //
-// Where the file FINGERPRINT is missing, it is made of the firewall as it is.
+// A missing FINGERPRINT file is created from the current firewall.
 package main
 
 import (
