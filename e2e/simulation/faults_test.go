@@ -21,15 +21,13 @@ type fault struct {
 }
 
 var faults = []fault{
-	{"crash", func(m *member, _ *rand.Rand) func() { m.crash(m); return m.start }},
+	{"crash", func(m *member, _ *rand.Rand) func() { m.kill(); return m.start }},
 	{"graceful stop", func(m *member, _ *rand.Rand) func() { m.stop(); return m.start }},
 	{"crash of all servers", func(m *member, _ *rand.Rand) func() {
-		m.crash(m.members...)
-		return func() {
-			for _, each := range m.members {
-				each.start()
-			}
+		for _, each := range m.members {
+			each.kill()
 		}
+		return m.startServers
 	}},
 	{"isolation", partition(func(m *member, from, to netip.Addr) bool { return from == m.address || to == m.address })},
 	{"isolation from servers", partition(func(m *member, from, to netip.Addr) bool {
@@ -43,8 +41,9 @@ var faults = []fault{
 	{"connection resets", func(m *member, _ *rand.Rand) func() {
 		return m.net.inject(linkFault{applies: func(_, _ netip.Addr) bool { return true }, resets: 0.03})
 	}},
-	{"failing disk", disk(func(random *rand.Rand) error { return []error{nil, syscall.EIO, syscall.ENOSPC}[random.IntN(3)] })},
-	{"slow disk", disk(func(random *rand.Rand) error { time.Sleep(upTo(random, 8*time.Second)); return nil })},
+	{"failing disk", serverDisk((*member).failSync)},
+	{"slow disk", serverDisk((*member).delaySync)},
+	{"crash in an fsync", serverDisk((*member).crashInSync)},
 	{"cloud errors", func(m *member, random *rand.Rand) func() {
 		// The cloud asks before and after it acts.
 		m.cloud.SetFault(func(op, _ string) error {
@@ -56,15 +55,18 @@ var faults = []fault{
 		m.cloud.SetCapacity("", "", 0)
 		return func() { m.cloud.SetCapacity("", "", -1) }
 	}},
-	{"agent crash", onMachine(func(m *machine) func() { m.locked(func() { m.killAgent() }); return nothing })},
-	{"machine cut off", onMachine(func(m *machine) func() {
+	{"agent crash", onMachine(func(m *machine, _ *rand.Rand) func() { m.killAgent(); return nothing })},
+	{"failing disk of a machine", onMachine(func(m *machine, random *rand.Rand) func() {
+		return m.injectDiskFault(diskFault{&m.root, func(string) syscall.Errno { return failingSync(random) }})
+	})},
+	{"machine cut off", onMachine(func(m *machine, _ *rand.Rand) func() {
 		return m.net.inject(linkFault{applies: func(from, to netip.Addr) bool { return from == m.Address || to == m.Address }, blocked: true})
 	})},
-	{"machine destroyed", onMachine(func(m *machine) func() {
+	{"machine destroyed", onMachine(func(m *machine, _ *rand.Rand) func() {
 		m.cloud.Remove(m.Request.GetClusterId(), m.Request.GetMachineId())
 		return nothing
 	})},
-	{"machine stopped", onMachine(func(m *machine) func() {
+	{"machine stopped", onMachine(func(m *machine, _ *rand.Rand) func() {
 		m.cloud.Change(m.Request.GetMachineId(), func(i *sim.Instance) bool { i.State = provider.Stopped; return false })
 		return nothing
 	})},
@@ -82,22 +84,15 @@ func partition(blocks func(victim *member, from, to netip.Addr) bool) func(*memb
 	}
 }
 
-func disk(beforeAppend func(*rand.Rand) error) func(*member, *rand.Rand) func() {
-	return func(m *member, random *rand.Rand) func() {
-		m.diskFault.Store(new(func() error { return beforeAppend(random) }))
-		return func() { m.diskFault.Store(nil) }
-	}
-}
-
 // onMachine picks a slot of the busy pool, and does nothing if no machine runs in it.
-func onMachine(inject func(*machine) func()) func(*member, *rand.Rand) func() {
+func onMachine(inject func(*machine, *rand.Rand) func()) func(*member, *rand.Rand) func() {
 	return func(m *member, random *rand.Rand) func() {
 		slot := fmt.Sprint(busyPool, "-", 1+random.IntN(*poolSize))
-		victim := m.machine(m.state().Slot(slot).GetHolder())
+		victim := m.machines[m.state().Slot(slot).GetHolder()]
 		if victim == nil {
 			return nothing
 		}
 		m.log.Info("fault hits a machine", "slot", slot)
-		return inject(victim)
+		return inject(victim, random)
 	}
 }

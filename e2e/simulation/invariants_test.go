@@ -50,7 +50,7 @@ func (w *world) converged() error {
 	w.check(s.Save(&want))
 	for _, m := range w.members {
 		var got bytes.Buffer
-		own := m.store.Load().Read()
+		own := m.store.Read()
 		if w.check(own.Save(&got)); !bytes.Equal(got.Bytes(), want.Bytes()) {
 			return fmt.Errorf("the state of %s at %v differs from that at %v", m.config.Name, own.Version(), s.Version())
 		}
@@ -90,7 +90,7 @@ func (w *world) cloudConverged(s *state.Snapshot) error {
 		if s.Slot(slot).GetHolder() != i.MachineID {
 			return fmt.Errorf("machine %s exists but does not hold %s", i.MachineID, slot)
 		}
-		if m := w.machine(i.MachineID); m == nil || m.running() != version {
+		if m := w.machines[i.MachineID]; m == nil || m.version != version {
 			return fmt.Errorf("%s does not run %s", slot, version)
 		}
 	}
@@ -113,7 +113,7 @@ func (m *member) namesConverged() error {
 			want[newRecord(i.Request.GetSlot(), zone.ReverseName(i.Address), kind)] = true
 		}
 	}
-	set := m.zones.Load()
+	set := m.zones
 	if set == nil {
 		return fmt.Errorf("%s has no zones", m.config.Name)
 	}

@@ -20,10 +20,12 @@ import (
 // interruption is how long a restart of the service, or a workflow's command, takes.
 const interruption = 8 * time.Second
 
-// machine is what really happens on an instance, whatever the servers believe. The world's lock guards it.
+// machine is what really happens on an instance, whatever the servers believe.
 type machine struct {
 	*world
 	sim.Machine
+	// root is the directory that holds its files.
+	root string
 	// version is the one that its service runs.
 	version string
 	// commands are those that it has started.
@@ -37,8 +39,8 @@ func (w *world) boot(ctx context.Context, instance sim.Machine) error {
 	if launches := w.cloud.Launched(id); launches != 1 {
 		w.violation("machine %s was launched %d times", id, launches)
 	}
-	w.locked(func() { w.machines[id] = m })
-	defer w.locked(func() { delete(w.machines, id) })
+	w.machines[id] = m
+	defer delete(w.machines, id)
 	err := simulated.Run(ctx, simulated.Machine{
 		UserData: instance.UserData, Version: "simulated", Supervise: m.supervise, Logger: w.log.With("at", instance.Request.GetSlot(), "machine", id),
 	})
@@ -51,7 +53,7 @@ func (w *world) boot(ctx context.Context, instance sim.Machine) error {
 // supervise restarts the agent as systemd does.
 func (m *machine) supervise(ctx context.Context, c agent.Config) error {
 	resources := c.Parts.Resources
-	c.Parts.Commands = m
+	m.root, c.Parts.Commands = c.Host.Root, m
 	c.Parts.Resources = func(s *desired.State, h *host.Host) []converge.Resource {
 		return append(resources(s, h), service{m, string(s.Pool.GetFiles()[0].GetContent())})
 	}
@@ -59,7 +61,7 @@ func (m *machine) supervise(ctx context.Context, c agent.Config) error {
 		process := m.net.attach(m.Address)
 		life, cancel := context.WithCancel(ctx)
 		kill := func() { process.kill(); cancel() }
-		m.locked(func() { m.killAgent = kill })
+		m.killAgent = kill
 		c.Parts.Dialer = process.dial
 		c.Logger.Info("the agent has ended", "error", simulated.RunAgent(life, c))
 		kill()
@@ -71,37 +73,26 @@ func (m *machine) supervise(ctx context.Context, c agent.Config) error {
 func (m *machine) interrupt(ctx context.Context, why string) error {
 	p, slot := m.pools[m.Request.GetPool()], m.Request.GetSlot()
 	m.log.Info("interrupted", "at", slot, "why", why)
-	m.locked(func() {
-		m.counts["interruptions"]++
-		if p.interrupted[slot]++; len(p.interrupted) > p.budget {
-			m.violation("%v are interrupted at once; the budget is %d", p.interrupted, p.budget)
-		}
-	})
+	m.counts["interruptions"]++
+	if p.interrupted[slot]++; len(p.interrupted) > p.budget {
+		m.violation("%v are interrupted at once; the budget is %d", p.interrupted, p.budget)
+	}
 	sleep(ctx, interruption)
-	m.locked(func() {
-		if p.interrupted[slot]--; p.interrupted[slot] == 0 {
-			delete(p.interrupted, slot)
-		}
-	})
+	if p.interrupted[slot]--; p.interrupted[slot] == 0 {
+		delete(p.interrupted, slot)
+	}
 	return ctx.Err()
 }
 
 // Stream runs a workflow's command, whose arguments are unique to the run.
 func (m *machine) Stream(ctx context.Context, c host.Command, _, _ io.Writer) (int, error) {
 	command := c.Path + " " + strings.Join(c.Args, " ")
-	m.locked(func() {
-		if m.commands[command] {
-			m.violation("%s ran %q twice", m.Request.GetSlot(), command)
-		}
-		m.commands[command] = true
-		m.counts["commands"]++
-	})
+	if m.commands[command] {
+		m.violation("%s ran %q twice", m.Request.GetSlot(), command)
+	}
+	m.commands[command] = true
+	m.counts["commands"]++
 	return 0, m.interrupt(ctx, command)
-}
-
-func (m *machine) running() (version string) {
-	m.locked(func() { version = m.version })
-	return version
 }
 
 // service is a resource that needs a restart for each new version.
@@ -113,14 +104,14 @@ type service struct {
 func (service) Name() string { return "service/app" }
 
 func (s service) Check(context.Context) (diff converge.Diff, _ error) {
-	if s.running() != s.wanted {
+	if s.version != s.wanted {
 		diff.Text = "app is not at " + s.wanted
 	}
 	return diff, nil
 }
 
 func (s service) Interrupts(context.Context) (string, error) {
-	if s.running() == "" {
+	if s.version == "" {
 		return "", nil
 	}
 	return "restart app", nil
@@ -133,6 +124,6 @@ func (s service) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	s.locked(func() { s.version = s.wanted })
+	s.version = s.wanted
 	return nil
 }

@@ -18,12 +18,17 @@ import (
 // retransmit is how often data tries again to cross a partition.
 const retransmit = time.Second
 
+const fnvPrime = 1099511628211
+
 // network is TCP in memory. Its lock guards all hosts and connections.
 type network struct {
 	mu        sync.Mutex
 	random    *rand.Rand
 	listeners map[string]*listener
 	faults    map[*linkFault]bool
+	messages  int
+	// trace is a hash of when each message was sent, and of how many random choices the runtime had made by then.
+	trace uint64
 }
 
 // linkFault affects each message from one address to another for which applies is true.
@@ -140,7 +145,7 @@ func (e *endpoint) connect(to netip.AddrPort) (net.Conn, error) {
 	return near, nil
 }
 
-// conn is one end of a connection. Writes never block: TLS holds a mutex while it writes, and waiting for a mutex stops virtual time.
+// conn is one end of a connection. Writes never block.
 type conn struct {
 	*endpoint
 	peer     *conn
@@ -183,6 +188,8 @@ func (c *conn) Write(data []byte) (int, error) {
 }
 
 func (c *conn) send(data []byte) {
+	c.messages++
+	c.trace = (c.trace^uint64(time.Now().UnixNano()))*fnvPrime + bubbleRandom
 	delay := c.random.Int64N(int64(time.Millisecond + c.link(c.address, c.peer.address).delay))
 	c.peer.inbox = append(c.peer.inbox, message{data, time.Now().Add(time.Duration(delay))})
 	c.peer.changed.Broadcast()

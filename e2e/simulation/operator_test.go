@@ -40,7 +40,7 @@ spec:
 // pool is what the operator has asked for.
 type pool struct {
 	size, budget, version int
-	// interrupted counts the running interruptions by slot. The world's lock guards it.
+	// interrupted counts the running interruptions by slot.
 	interrupted map[string]int
 }
 
@@ -120,7 +120,7 @@ func (w *world) attend() {
 	s := w.state()
 	for run := range s.Runs() {
 		if name := run.GetMetadata().GetName(); run.GetState() == runstate.Paused {
-			w.count("paused runs")
+			w.counts["paused runs"]++
 			_ = w.call("skip in "+name+": "+run.GetReason(), func(ctx context.Context, api *grpc.ClientConn, id string) error {
 				_, err := provisionrv1.NewWorkflowServiceClient(api).SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "skip", RequestId: id})
 				return err
@@ -129,7 +129,7 @@ func (w *world) attend() {
 	}
 	for p := range s.Pools() {
 		if name := p.GetMetadata().GetName(); p.GetRollout().GetHalted() != "" {
-			w.count("halted rollouts")
+			w.counts["halted rollouts"]++
 			_ = w.call("resume "+name, func(ctx context.Context, api *grpc.ClientConn, id string) error {
 				_, err := provisionrv1.NewRolloutServiceClient(api).ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: name, RequestId: id})
 				return err

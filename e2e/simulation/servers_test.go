@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -41,12 +40,13 @@ type member struct {
 
 	// process is nil while the server is down.
 	process *endpoint
-	// stop asks the server to end and waits for that.
-	stop func()
+	cancel  context.CancelFunc
+	ended   chan struct{}
+	// diskFailed allows the current process to exit by itself.
+	diskFailed bool
 
-	store     atomic.Pointer[state.Store]
-	zones     atomic.Pointer[zone.Set]
-	diskFault atomic.Pointer[func() error]
+	store *state.Store
+	zones *zone.Set
 }
 
 func (w *world) startCluster() {
@@ -95,7 +95,16 @@ type lastingCloud struct{ *sim.Provider }
 
 func (lastingCloud) Run(context.Context) error { return nil }
 
+func (w *world) startServers() {
+	for _, m := range w.members {
+		m.start()
+	}
+}
+
 func (m *member) start() {
+	if m.process != nil && m.process.dead {
+		m.stop()
+	}
 	if m.process != nil {
 		return
 	}
@@ -103,71 +112,63 @@ func (m *member) start() {
 	config.Simulation = server.Simulation{
 		Listen: process.listen,
 		Dial:   func(ctx context.Context, _, address string) (net.Conn, error) { return process.dial(ctx, address) },
-		Zones:  func(set *zone.Set) { m.checkZones(m.zones.Swap(set), set) },
+		Zones:  func(set *zone.Set) { m.checkZones(m.zones, set); m.zones = set },
 		Cloud:  func(cluster string) provider.Provider { return lastingCloud{m.cloud.Provider(cluster)} },
 		Raft:   m.adjustRaft,
 	}
-	m.zones.Store(nil)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
+	m.process, m.cancel, m.ended, m.zones, m.diskFailed = process, cancel, make(chan struct{}), nil, false
 	go func() {
-		defer close(ended)
-		if err := server.Run(ctx, config); ctx.Err() == nil {
+		defer close(m.ended)
+		err := server.Run(ctx, config)
+		config.Logger.Info("the server has ended", "error", err)
+		if ctx.Err() == nil && !m.diskFailed {
 			m.violation("%s ended by itself: %v", config.Name, err)
 		}
-	}()
-	m.process, m.stop = process, func() {
-		cancel()
-		select {
-		case <-ended:
-		case <-time.After(5 * time.Minute):
-			panic(config.Name + " does not stop")
-		}
 		process.kill()
-		m.process = nil
-	}
+		if m.process = nil; config.DataDir != m.config.DataDir {
+			m.check(os.RemoveAll(config.DataDir))
+		}
+	}()
 	synctest.Wait()
+}
+
+// stop asks the server to end and waits for that.
+func (m *member) stop() {
+	m.cancel()
+	select {
+	case <-m.ended:
+	case <-time.After(5 * time.Minute):
+		panic(m.config.Name + " does not stop")
+	}
 }
 
 func (m *member) adjustRaft(c *consensus.Config) {
-	m.store.Store(c.Store)
+	m.store = c.Store
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout, c.CommitInterval = raftTimeout, raftTimeout, raftTimeout, raftTimeout/6
 	// A server that was away for a few minutes needs a snapshot.
 	c.SnapshotThreshold = 128
-	c.DiskFault = func() error {
-		if fault := m.diskFault.Load(); fault != nil {
-			return (*fault)()
-		}
-		return nil
-	}
 }
 
-// crash kills servers at the same instant. Goroutines cannot be killed, so they lose their network and stop in an orderly way,
-// and the next start uses a copy of the files from before.
-func (w *world) crash(members ...*member) {
-	synctest.Wait()
-	for _, m := range members {
-		if m.process == nil {
-			continue
-		}
-		abandoned := m.config.DataDir
-		m.config.DataDir = w.t.TempDir()
-		w.check(os.CopyFS(m.config.DataDir, os.DirFS(abandoned)))
-		defer os.RemoveAll(abandoned)
-		defer m.stop()
+// kill crashes the server. Goroutines cannot be killed, so they lose their network and stop in an orderly way, and the next start
+// uses a copy of the files as they are now.
+func (m *member) kill() {
+	if m.process == nil || m.process.dead {
+		return
 	}
-	for _, m := range members {
-		if m.process != nil {
-			m.process.kill()
-		}
-	}
+	m.config.Logger.Info("the server crashes")
+	abandoned := m.config.DataDir
+	m.config.DataDir = m.t.TempDir()
+	m.check(os.CopyFS(m.config.DataDir, os.DirFS(abandoned)))
+	m.process.kill()
+	m.cancel()
 }
 
 // state returns the newest state that any server has.
 func (w *world) state() *state.Snapshot {
-	newest := w.members[0].store.Load().Read()
+	newest := w.members[0].store.Read()
 	for _, m := range w.members[1:] {
-		if s := m.store.Load().Read(); s.Version().GetIndex() > newest.Version().GetIndex() {
+		if s := m.store.Read(); s.Version().GetIndex() > newest.Version().GetIndex() {
 			newest = s
 		}
 	}

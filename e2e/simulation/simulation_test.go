@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -21,10 +22,10 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "seed of the first run")
-	runs      = flag.Uint64("runs", 3, "number of runs, each with the next seed")
-	storms    = flag.Int("storms", 4, "storms in each run")
-	poolSize  = flag.Int("machines", 12, "largest size of the busy pool")
+	seed     = flag.Uint64("seed", 1, "seed of the run")
+	keepLog  = flag.Bool("log", false, "keep the log of a run that passes")
+	storms   = flag.Int("storms", 4, "storms in the run")
+	poolSize = flag.Int("machines", 12, "largest size of the busy pool")
 )
 
 const (
@@ -37,7 +38,7 @@ const (
 	patience = 90 * time.Minute
 )
 
-// world is one run.
+// world is one run. It needs no lock, because only one goroutine runs at a time and none is preempted.
 type world struct {
 	t       *testing.T
 	log     *slog.Logger
@@ -46,36 +47,33 @@ type world struct {
 	members []*member
 	pools   map[string]*pool
 	// requests counts those of the operator.
-	requests int
-
-	mu       sync.Mutex
-	machines map[string]*machine
-	counts   map[string]int
+	requests   int
+	diskFaults map[*diskFault]bool
+	machines   map[string]*machine
+	counts     map[string]int
 }
 
+// TestSimulation makes one run. A second in the same process would depend on the first, through caches and lazy initialization.
 func TestSimulation(t *testing.T) {
-	var passed time.Duration
-	for seed := *firstSeed; seed < *firstSeed+*runs; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			defer allowAbandonedFutures()
-			synctest.Test(t, func(t *testing.T) {
-				began, w := time.Now(), newWorld(t, seed)
-				w.startCluster()
-				w.apply("the infrastructure", infrastructure)
-				w.applyPool(busyPool)
-				w.applyPool(steadyPool)
-				w.calm()
-				for i := range uint64(*storms) {
-					w.storm(rand.New(rand.NewPCG(seed, i)))
-					w.calm()
-				}
-				passed += time.Since(began)
-				w.locked(func() { t.Logf("%.2f hours, %v", time.Since(began).Hours(), w.counts) })
-			})
-		})
-	}
-	verdict := map[bool]string{true: "ok", false: "short"}[passed.Hours() >= 1000]
-	fmt.Printf("RESULT simulated_time %.1f hours goal 1000 %s\n", passed.Hours(), verdict)
+	cryptotest.SetGlobalRandom(t, *seed)
+	defer allowAbandonedFutures()
+	synctest.Test(t, func(t *testing.T) {
+		seedRuntime(t, *seed)
+		began, w := time.Now(), newWorld(t, *seed)
+		defer func() {
+			fmt.Printf("seed %d: %.2f hours, trace %016x, %d messages, %v\n", *seed, time.Since(began).Hours(), w.net.trace, w.net.messages, w.counts)
+		}()
+		go w.collectGarbage()
+		w.startCluster()
+		w.apply("the infrastructure", infrastructure)
+		w.applyPool(busyPool)
+		w.applyPool(steadyPool)
+		w.calm()
+		for i := range uint64(*storms) {
+			w.storm(rand.New(rand.NewPCG(*seed, i)))
+			w.calm()
+		}
+	})
 }
 
 // allowAbandonedFutures tolerates goroutines that are left after a run, because Raft never answers some requests that its shutdown
@@ -90,13 +88,15 @@ func newWorld(t *testing.T, seed uint64) *world {
 	log, err := os.CreateTemp("", fmt.Sprintf("simulation-%d-*.log", seed))
 	w := &world{
 		t: t, log: slog.New(slog.NewTextHandler(log, nil)), machines: map[string]*machine{}, counts: map[string]int{},
-		net: &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
+		diskFaults: map[*diskFault]bool{},
+		net:        &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
 		pools: map[string]*pool{
 			busyPool:   {size: *poolSize, budget: max(2, *poolSize/10), interrupted: map[string]int{}},
 			steadyPool: {size: 3, budget: 1, interrupted: map[string]int{}},
 		},
 	}
 	w.check(err)
+	simulatedSync = w.sync
 	w.cloud = &sim.Cloud{
 		Seed: seed, Latency: time.Second, Lag: 2 * time.Second, BootTime: 20 * time.Second,
 		Limits: sim.EC2Limits(), Capabilities: sim.Capabilities(nil), Boot: w.boot,
@@ -104,7 +104,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	t.TempDir() // The directories are removed after the cleanup below.
 	t.Cleanup(func() {
 		w.shutDown()
-		if t.Failed() {
+		if t.Failed() || *keepLog {
 			w.logEvents()
 			t.Log("the logs and events are in", log.Name())
 		} else {
@@ -146,7 +146,7 @@ func (w *world) storm(random *rand.Rand) {
 		begin, length, repair := upTo(random, stormLength), upTo(random, longestFault>>random.IntN(9)), nothing
 		steps = append(steps, step{begin, func() {
 			w.log.Info("fault", "kind", f.name, "server", victim.config.Name, "for", length)
-			w.count("faults")
+			w.counts["faults"]++
 			repair = f.inject(victim, own)
 		}}, step{begin + length, func() { repair() }})
 	}
@@ -171,6 +171,7 @@ func (w *world) storm(random *rand.Rand) {
 func (w *world) calm() {
 	w.log.Info("calm")
 	for deadline := time.Now().Add(patience); !w.t.Failed(); w.attend() {
+		w.startServers() // One may have been about to exit when its disk was repaired.
 		time.Sleep(20 * time.Second)
 		if err := w.converged(); err == nil && !w.t.Failed() {
 			return
@@ -191,19 +192,6 @@ func (w *world) check(err error) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-}
-
-func (w *world) locked(do func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	do()
-}
-
-func (w *world) count(what string) { w.locked(func() { w.counts[what]++ }) }
-
-func (w *world) machine(id string) (m *machine) {
-	w.locked(func() { m = w.machines[id] })
-	return m
 }
 
 func upTo(random *rand.Rand, most time.Duration) time.Duration {

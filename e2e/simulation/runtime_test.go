@@ -1,0 +1,44 @@
+//go:build long
+
+package simulation
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"syscall"
+	"testing"
+	"time"
+	_ "unsafe" // for go:linkname
+)
+
+// bubbleRandom is the state of the generator behind every random choice of the runtime. See tools/simulate/overlay.
+//
+//go:linkname bubbleRandom runtime.bubbleRandom
+var bubbleRandom uint64
+
+// simulatedSync replaces fsync and fdatasync.
+//
+//go:linkname simulatedSync syscall.simulatedSync
+var simulatedSync func(fd uintptr) syscall.Errno
+
+// messagesPerCollection trades memory against CPU time.
+const messagesPerCollection = 15_000
+
+// seedRuntime must be called first in the bubble.
+func seedRuntime(t *testing.T, seed uint64) {
+	bubbleRandom = seed
+	if _ = rand.Uint64(); bubbleRandom == seed || runtime.GOMAXPROCS(0) != 1 {
+		t.Fatal("the simulation needs its own runtime: run `make simulate`")
+	}
+}
+
+// collectGarbage replaces the automatic collector, which would reorder goroutines. It wakes at odd times, when all others are blocked.
+func (w *world) collectGarbage() {
+	for last := 0; sleep(w.t.Context(), time.Second+7919*time.Nanosecond); {
+		if w.net.messages-last >= messagesPerCollection {
+			random := bubbleRandom
+			runtime.GC()
+			bubbleRandom, last = random, w.net.messages
+		}
+	}
+}
