@@ -155,8 +155,8 @@ bench-console: test-prerequisites build ## Measure the console with a pool of 1,
 	$(call console,bench)
 
 .PHONY: test-faults
-test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED (root)
-	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -seed $${SEED:-1}
+test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED, in CLUSTERS clusters at once (root)
+	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -clusters $${CLUSTERS:-1} -seed $${SEED:-1}
 
 .PHONY: test-api
 test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and a generated Python client (long)
@@ -169,7 +169,7 @@ test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
 
 .PHONY: simulate
 simulate: ## Run the whole system under faults in virtual time: RUNS runs (default 10) of about an hour from SEED
-	TMPDIR=/dev/shm go test -count=1 -v -tags long -timeout 0 ./e2e/simulation -runs $${RUNS:-10} -seed $${SEED:-1}
+	tools/simulate/run
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)

@@ -29,11 +29,12 @@ const (
 	currentRelease = "../../bin/provisionr"
 	// patience bounds every wait. It is long because the host may be overloaded.
 	patience = 2 * time.Minute
+	// isolated names the environment variable that is set inside the namespaces.
+	isolated = "CONTROLPLANE_ISOLATED"
 )
 
 // TestMain restarts the test binary as process 1 of new namespaces.
 func TestMain(m *testing.M) {
-	const isolated = "CONTROLPLANE_ISOLATED"
 	if os.Getenv(isolated) != "" {
 		os.Exit(m.Run())
 	}

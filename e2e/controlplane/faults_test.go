@@ -3,6 +3,7 @@
 package controlplane
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/binary"
@@ -10,8 +11,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,8 +23,9 @@ import (
 )
 
 var (
-	faultCount = flag.Int("faults", 54, "least number of faults to inject")
-	faultSeed  = flag.Uint64("seed", 1, "seed of the order, victims and durations of faults")
+	faultCount   = flag.Int("faults", 54, "least number of faults to inject")
+	faultSeed    = flag.Uint64("seed", 1, "seed of the order, victims and durations of faults")
+	clusterCount = flag.Int("clusters", 1, "number of clusters that share the faults, side by side")
 )
 
 // longestFault is long enough for the other servers to elect a leader and accept writes.
@@ -63,7 +67,7 @@ var allFaults = append(basicFaults,
 
 // roundsPerCluster keeps a long run fast: a restart loads every remembered request and replays the log since the last snapshot, so
 // faults get slower as a cluster ages.
-const roundsPerCluster = 20
+const roundsPerCluster = 8
 
 // TestFaults injects faults one after another, in rounds that have each kind once. The cluster must recover from each, and the
 // history of each round must be linearizable.
@@ -78,6 +82,13 @@ func TestFaults(t *testing.T) {
 		})
 		return
 	}
+	if *clusterCount > 1 {
+		runSideBySide(t)
+		return
+	}
+	// This saves CPU time that would go into spinning threads and into collecting small heaps.
+	t.Setenv("GOMAXPROCS", "1")
+	t.Setenv("GOGC", "400")
 	random, injected, writes := rand.New(rand.NewPCG(*faultSeed, 0)), 0, uint64(0)
 	for injected < *faultCount && !t.Failed() {
 		t.Run("cluster", func(t *testing.T) {
@@ -94,7 +105,37 @@ func TestFaults(t *testing.T) {
 			}
 		})
 	}
-	result("faults_survived", float64(injected), "faults", 5000, injected >= 5000)
+	reportFaults(t, injected)
+}
+
+func reportFaults(t *testing.T, count int) {
+	if !t.Failed() {
+		result("faults_survived", float64(count), "faults", 5000, count >= 5000)
+	}
+}
+
+// runSideBySide divides the faults among copies of this test, each with the next seed and its own namespaces.
+func runSideBySide(t *testing.T) {
+	rounds := (*faultCount-1)/(*clusterCount*len(allFaults)) + 1
+	var copies sync.WaitGroup
+	for i := range uint64(*clusterCount) {
+		seed := fmt.Sprint(*faultSeed + i)
+		cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^TestFaults$", "-seed", seed, "-faults", fmt.Sprint(rounds*len(allFaults)))
+		output, err := cmd.StdoutPipe()
+		check(t, err)
+		cmd.Env, cmd.Stderr = append(os.Environ(), isolated+"="), cmd.Stdout
+		check(t, cmd.Start())
+		copies.Go(func() {
+			for lines := bufio.NewScanner(output); lines.Scan(); {
+				fmt.Printf("seed %s: %s\n", seed, lines.Text())
+			}
+			if err := cmd.Wait(); err != nil {
+				t.Errorf("seed %s: %v", seed, err)
+			}
+		})
+	}
+	copies.Wait()
+	reportFaults(t, *clusterCount*rounds*len(allFaults))
 }
 
 // injectAll injects each kind of fault once. Most are brief, and so end in the middle of an election or before it.
