@@ -162,6 +162,10 @@ test-faults: test-prerequisites build ## Check that three servers stay lineariza
 test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and a generated Python client (long)
 	go test -count=1 -tags long -timeout 60m -run TestOpenAPI ./server/api
 
+.PHONY: test-s3
+test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed on the PATH)
+	go test -count=1 -tags long -run TestSeaweedFS ./server/backup
+
 .PHONY: test-tofu
 test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
 	go test -C client/terraform ./...

@@ -85,42 +85,48 @@ func TestDamagedBackupsDisplaceNoGoodOnes(t *testing.T) {
 	})
 }
 
-// localS3 starts an S3 server on the loopback interface and keeps the SDK from looking anywhere else.
-func localS3(t *testing.T) string {
+// setCredentials keeps the SDK from looking anywhere but in the environment.
+func setCredentials(t *testing.T) {
 	for name, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_EC2_METADATA_DISABLED": "true",
 		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "",
 	} {
 		t.Setenv(name, value)
 	}
+}
+
+// localS3 starts a fake S3 server, which checks no signatures.
+func localS3(t *testing.T) string {
+	setCredentials(t)
 	server := httptest.NewServer(gofakes3.New(s3mem.New(), gofakes3.WithAutoBucket(true)).Server())
 	t.Cleanup(server.Close)
 	return "s3://backups/prod?endpoint=" + server.URL
 }
 
 func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
+	t.Run("directory", func(t *testing.T) { checkRetention(t, t.TempDir()) })
+	t.Run("s3", func(t *testing.T) { checkRetention(t, localS3(t)) })
+}
+
+func checkRetention(t *testing.T, destination string) {
 	const tail = "0101T000000Z_0123456789abcdef.tar.gz.age"
 	kept := []string{"c_s1_2002" + tail, "c_s1_2999" + tail, "c_s10_2000" + tail, "d_s1_2000" + tail, "c_s1_notes"}
-	for kind, destination := range map[string]string{"directory": t.TempDir(), "s3": localS3(t)} {
-		t.Run(kind, func(t *testing.T) {
-			s, key := hourly(destination)
-			for _, name := range append(kept, "c_s1_2001"+tail) {
-				if err := s.store.put(t.Context(), name, []byte("x")); err != nil {
-					t.Fatal(err)
-				}
-			}
-			must(s.backUpIfDue(t.Context(), source))
-			all := must(s.store.list(t.Context(), ""))
-			added := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(kept, name) })
-			if len(added) != 1 || len(all) != len(kept)+1 {
-				t.Fatalf("the store holds %q", all)
-			}
-			content := must(s.store.open(t.Context(), added[0]))
-			defer content.Close()
-			if a, err := Decrypt(content, strings.NewReader(key)); err != nil || string(a.Files["state"]) != "content" {
-				t.Errorf("the new backup holds %q: %v", a.Files, err)
-			}
-		})
+	s, key := hourly(destination)
+	for _, name := range append(kept, "c_s1_2001"+tail) {
+		if err := s.store.put(t.Context(), name, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(s.backUpIfDue(t.Context(), source))
+	all := must(s.store.list(t.Context(), ""))
+	added := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(kept, name) })
+	if len(added) != 1 || len(all) != len(kept)+1 {
+		t.Fatalf("the store holds %q", all)
+	}
+	content := must(s.store.open(t.Context(), added[0]))
+	defer content.Close()
+	if a, err := Decrypt(content, strings.NewReader(key)); err != nil || string(a.Files["state"]) != "content" {
+		t.Errorf("the new backup holds %q: %v", a.Files, err)
 	}
 }
 

@@ -23,6 +23,9 @@ import (
 // maxResponse bounds an XML response in bytes.
 const maxResponse = 8 << 20
 
+// pageSize is the number of keys that one request lists.
+const pageSize = 500
+
 // plainKey matches object keys that need no escaping in a URL or a signature.
 var plainKey = regexp.MustCompile(`^[\w./-]*$`)
 
@@ -116,7 +119,7 @@ func (b bucket) remove(ctx context.Context, name string) error {
 }
 
 func (b bucket) list(ctx context.Context, prefix string) (names []string, err error) {
-	for query := (url.Values{"list-type": {"2"}, "prefix": {b.prefix + prefix}}); ; {
+	for query := (url.Values{"list-type": {"2"}, "prefix": {b.prefix + prefix}, "max-keys": {fmt.Sprint(pageSize)}}); ; {
 		var page struct {
 			Keys []string `xml:"Contents>Key"`
 			Next string   `xml:"NextContinuationToken"`
