@@ -85,6 +85,19 @@ func TestDamagedBackupsDisplaceNoGoodOnes(t *testing.T) {
 	})
 }
 
+func TestBackupThatRotsDisplacesNoGoodOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := hourly(t.TempDir())
+		runFor(t, s, 90*time.Minute)
+		if err := s.store.put(t.Context(), must(s.list(t.Context(), source))[1].name, []byte("rotten")); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := runFor(t, s, time.Minute), "00:00 01:30"; got != want {
+			t.Errorf("backups at %s, want %s", got, want)
+		}
+	})
+}
+
 // setCredentials keeps the SDK from looking anywhere but in the environment.
 func setCredentials(t *testing.T) {
 	for name, value := range map[string]string{
@@ -109,7 +122,7 @@ func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
 }
 
 func checkRetention(t *testing.T, destination string) {
-	const tail = "0101T000000Z_0123456789abcdef.tar.gz.age"
+	const tail = "0101T000000Z_2d711642b726b044.tar.gz.age" // the checksum of "x"
 	kept := []string{"c_s1_2002" + tail, "c_s1_2999" + tail, "c_s10_2000" + tail, "d_s1_2000" + tail, "c_s1_notes"}
 	s, key := hourly(destination)
 	for _, name := range append(kept, "c_s1_2001"+tail) {
@@ -162,6 +175,9 @@ func TestInvalidConfigIsRejectedWithoutQuotingSecrets(t *testing.T) {
 		"relative path":  func(c *Config) { c.Destination = "backups" },
 		"password":       func(c *Config) { c.Destination = "s3://id:SECRET@bucket" },
 		"unknown option": func(c *Config) { c.Destination = "s3://bucket?regoin=x" },
+		"bare endpoint":  func(c *Config) { c.Destination = "s3://bucket?endpoint=host:9000" },
+		"endpoint login": func(c *Config) { c.Destination = "s3://bucket?endpoint=https://id:SECRET@host" },
+		"broken query":   func(c *Config) { c.Destination = "s3://bucket?region=x;endpoint=https://host" },
 		"keeps nothing":  func(c *Config) { c.Keep = 0 },
 	} {
 		c := s.config

@@ -29,6 +29,9 @@ const pageSize = 500
 // plainKey matches object keys that need no escaping in a URL or a signature.
 var plainKey = regexp.MustCompile(`^[\w./-]*$`)
 
+// plainEndpoint matches URLs without credentials.
+var plainEndpoint = regexp.MustCompile(`^https?://[^@?#\s]+$`)
+
 // bucket is a store in Amazon S3 or a compatible service. It uses the AWS SDK for credentials and signatures only: four simple
 // requests do not justify compiling the SDK's very large S3 client.
 type bucket struct {
@@ -41,7 +44,11 @@ func parseBucket(destination string) (b bucket, ok bool) {
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.User != nil || !plainKey.MatchString(u.Host+u.Path) {
 		return b, false
 	}
-	query := u.Query()
+	// An endpoint that was silently dropped would send the backups to Amazon.
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil || query.Has("endpoint") && !plainEndpoint.MatchString(query.Get("endpoint")) {
+		return b, false
+	}
 	b = bucket{name: u.Host, region: query.Get("region"), endpoint: strings.TrimSuffix(query.Get("endpoint"), "/")}
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		b.prefix = prefix + "/"

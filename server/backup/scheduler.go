@@ -130,6 +130,8 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 			last = newest.taken
 		case errors.Is(err, errChecksum):
 			s.log.Warn("replacing a damaged backup", "err", err)
+			// It becomes the first to be deleted, so that it does not push out an intact one.
+			backups = append([]stored{newest}, backups[:len(backups)-1]...)
 		case time.Since(newest.taken) < s.config.Interval:
 			// It may be intact. Writing another one at every retry would flood the store.
 			return last, err

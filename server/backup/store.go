@@ -32,7 +32,7 @@ func parseDestination(destination string) (store, error) {
 	}
 	// The destination is not quoted because a URL could hold a password.
 	return nil, errs.New(errs.Invalid, "cannot use the backup destination").
-		WithHint("give --backup-to an absolute path or s3://BUCKET[/PREFIX][?region=REGION&endpoint=URL]; PREFIX may have letters, digits and _./-")
+		WithHint("give --backup-to an absolute path or s3://BUCKET[/PREFIX][?region=REGION&endpoint=https://HOST]; PREFIX may have letters, digits and _./-")
 }
 
 // directory is a store in the file system. It is created by the first backup.
