@@ -110,7 +110,7 @@ func (s *Server) keepKnown(ctx context.Context) error {
 	for {
 		changed := s.store.Watch(state.TableMembers, state.TableRevocations)
 		snapshot := s.store.Read()
-		if err := s.id.remember(snapshot); err != nil {
+		if err := errors.Join(s.id.remember(snapshot), s.updateMoves(snapshot)); err != nil {
 			s.config.Logger.Warn("cannot remember the other servers for the next start", "err", err)
 		}
 		s.listener.Sever()

@@ -4,40 +4,74 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// movesFile of DATA/identity says where members are now that moved while there was no majority to record it.
+// movesFile, in DATA/identity, has the new addresses of members that moved while there was no majority to record it.
 const movesFile = "moves.json"
 
-// move of a member, from the address of its record to another. It means nothing any more once the record has another address.
+// move redirects connections to a member from its old address to its current one.
 type move struct {
 	From string `json:"from"`
 	To   string `json:"to"`
+	// Recorded is set once the member's record has left From. After that, To follows the record, even back to From. The move is
+	// still needed because the Raft configuration changes later than the record.
+	Recorded bool `json:"recorded,omitempty"`
 }
 
-func (i *identity) readMoves() (moves map[string]move, err error) {
+// moves are indexed by member name.
+type moves map[string]move
+
+func (i *identity) readMoves() (all moves, err error) {
 	data, err := os.ReadFile(filepath.Join(i.dir, movesFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(data, &moves)
+		err = json.Unmarshal(data, &all)
 	}
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot read where the other servers are: %w", err).WithHint("run it again: provisionr server moved")
 	}
-	return moves, nil
+	return all, nil
+}
+
+func (i *identity) writeMoves(all moves) error {
+	data, err := json.Marshal(all)
+	if err != nil {
+		return errs.New(errs.Internal, "cannot encode the addresses of the other servers: %w", err)
+	}
+	return pki.WriteFile(filepath.Join(i.dir, movesFile), append(data, '\n'))
+}
+
+// updateMoves compares the moves with the members' current records.
+func (s *Server) updateMoves(current *state.Snapshot) error {
+	before, after := *s.moves.Load(), moves{}
+	for name, m := range before {
+		if address := current.Member(name).GetRaftAddress(); m.Recorded || address != m.From {
+			m.To, m.Recorded = address, true
+		}
+		if m.To != "" {
+			after[name] = m
+		}
+	}
+	if maps.Equal(before, after) {
+		return nil
+	}
+	s.moves.Store(&after)
+	return s.id.writeMoves(after)
 }
 
 // located returns where a member is that had an address.
 func (s *Server) located(member, address string) string {
-	if m, ok := s.moves[member]; ok && m.From == address {
+	if m, ok := (*s.moves.Load())[member]; ok && m.From == address {
 		return m.To
 	}
 	return address
@@ -54,7 +88,7 @@ func (s *Server) addressOf(member string) string {
 
 // Moved tells the member where others are now: host or host:port by name. Nothing is lost by it: the log stays as it is.
 func (o *Offline) Moved(hosts map[string]string) error {
-	members, moves := o.disk.State().Read(), map[string]move{}
+	members, all := o.disk.State().Read(), moves{}
 	for name, host := range hosts {
 		m := members.Member(name)
 		if m == nil {
@@ -68,12 +102,8 @@ func (o *Offline) Moved(hosts map[string]string) error {
 			host = net.JoinHostPort(host, port)
 		}
 		if name != o.Name {
-			moves[name] = move{From: m.GetRaftAddress(), To: host}
+			all[name] = move{From: m.GetRaftAddress(), To: host}
 		}
 	}
-	data, err := json.Marshal(moves)
-	if err != nil {
-		return errs.New(errs.Internal, "cannot write where the other servers are: %w", err)
-	}
-	return pki.WriteFile(filepath.Join(o.id.dir, movesFile), append(data, '\n'))
+	return o.id.writeMoves(all)
 }

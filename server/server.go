@@ -70,8 +70,7 @@ type Server struct {
 	apiPort, agentPort *merged
 	// remembered are the servers that this member knew before it started; nil where it knew none.
 	remembered *state.Snapshot
-	// moves are those of members whose records have not followed yet.
-	moves map[string]move
+	moves      atomic.Pointer[moves]
 	// begun is the cluster's id before the member belongs to it.
 	begun string
 	// current says that the state has caught up with the cluster since the start; then caughtUp is closed.
@@ -134,9 +133,11 @@ func open(c Config) (s *Server, release func(), err error) {
 	if s.remembered, err = id.recall(); err != nil {
 		c.Logger.Warn("this member knows the other servers by their certificates alone", "err", err)
 	}
-	if s.moves, err = id.readMoves(); err != nil {
+	moved, err := id.readMoves()
+	if err != nil {
 		return nil, nil, err
 	}
+	s.moves.Store(&moved)
 	if s.agents, err = boot.OpenAgents(os.DirFS(c.AgentDir)); err != nil {
 		return nil, nil, errs.New(errs.NotFound, "cannot find the agent in %s: %w", c.AgentDir, err).
 			WithHint("build it with `make build`, or name the folder with --agent-dir")

@@ -1,0 +1,30 @@
+package server
+
+import (
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestMovedServerCanReturnToItsOldAddress(t *testing.T) {
+	s := &Server{id: &identity{dir: t.TempDir()}, store: state.New()}
+	s.moves.Store(&moves{"b": {From: "old:1", To: "new:1"}})
+	for _, step := range []struct{ recorded, want string }{{"old:1", "new:1"}, {"new:1", "new:1"}, {"old:1", "old:1"}} {
+		tx := s.store.Begin()
+		tx.Put(&provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "b"}, RaftAddress: step.recorded})
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		s.store.Publish()
+		if err := s.updateMoves(s.store.Read()); err != nil {
+			t.Fatal(err)
+		}
+		if got := s.addressOf("b"); got != step.want {
+			t.Errorf("with %s in its record, b is dialled at %s, want %s", step.recorded, got, step.want)
+		}
+	}
+	if saved, err := s.id.readMoves(); saved["b"].To != "old:1" {
+		t.Errorf("a restart would use %v (%v)", saved, err)
+	}
+}
