@@ -224,7 +224,7 @@ func copyIdentity(from, dir string) (undo func() error, err error) {
 	for _, file := range identityFiles {
 		data, err := os.ReadFile(filepath.Join(from, file))
 		if err == nil {
-			err = os.WriteFile(filepath.Join(to, file), data, 0o600)
+			err = pki.WriteFile(filepath.Join(to, file), data)
 		}
 		if err != nil {
 			return nil, errors.Join(errs.New(errs.Internal, "cannot copy the identity: %w", err), undo())
