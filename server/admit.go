@@ -15,8 +15,8 @@ const admitRetry = time.Second
 // after a crash between a member's join and its vote, the next leader adds the member. A member that moved gets its new address the
 // same way.
 //
-// It never removes: the API's RemoveMember takes the record first and then the vote, and a record that is missing for
-// another reason must not cost one.
+// It removes no established member: the API's RemoveMember deletes the record first and the vote second, and a record that is missing
+// for another reason must not cost a vote.
 type admission struct {
 	store *state.Store
 	raft  raftMembers
@@ -25,10 +25,10 @@ type admission struct {
 	failed map[string]string
 }
 
-// raftMembers is what admission needs of consensus.
+// raftMembers is the part of consensus that admission uses.
 type raftMembers interface {
 	LeaderLoop(ctx context.Context, f func(context.Context) error) error
-	// AddMember changes nothing where the member is there with this address.
+	// AddMember does nothing if the member already has this address.
 	AddMember(ctx context.Context, name, raftAddr string) error
 	RemoveMember(ctx context.Context, name string) error
 }

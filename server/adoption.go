@@ -1,7 +1,7 @@
 package server
 
 import (
-	"crypto/x509"
+	"cmp"
 	"net"
 	"strconv"
 
@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// adoption says where a machine gets the script that has it join: at this member, whose key the caller's command pins.
+// adoption returns this member's URL for a machine's join script, with the tokens and the key pin that the download needs.
 func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (api.Adoption, error) {
 	id := m.GetMetadata().GetName()
 	token, err := s.ca.MachineToken(id, m.GetStatus().GetAttempt())
@@ -30,27 +30,20 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	if err != nil {
 		return api.Adoption{}, err
 	}
-	leaf, err := x509.ParseCertificate(certificate.Certificate[0])
-	if err != nil {
-		return api.Adoption{}, errs.New(errs.Internal, "cannot read this member's certificate: %w", err)
-	}
-	host := snapshot.Member(s.config.Name).GetNetworkHosts()[m.GetSpec().GetNetwork()]
-	if host == "" {
-		host = s.config.Advertise
-	}
+	host := cmp.Or(snapshot.Member(s.config.Name).GetNetworkHosts()[m.GetSpec().GetNetwork()], s.config.Advertise)
 	url := "https://" + net.JoinHostPort(host, strconv.Itoa(int(s.config.Ports.API))) + boot.AdoptPath + id
-	return api.Adoption{URL: url, Pin: pki.SPKIPin(leaf), Token: token, BeaconToken: beacon}, nil
+	return api.Adoption{URL: url, Pin: pki.SPKIPin(certificate.Leaf), Token: token, BeaconToken: beacon}, nil
 }
 
 // adoptScript renders the script from the committed launch request.
 func (s *Server) adoptScript(m *provisionrv1.Machine) ([]byte, error) {
 	p := s.store.Read().Provider(m.GetSpec().GetProvider())
 	if spec.ProviderKind(p) != "static" {
-		return nil, errs.New(errs.Unsupported, "machine %s is not one that is adopted", m.GetMetadata().GetName())
+		return nil, errs.New(errs.Unsupported, "machine %s cannot be adopted: its provider is not static", m.GetMetadata().GetName())
 	}
 	request := m.GetStatus().GetLaunch()
 	if request == nil {
-		return nil, errs.New(errs.Unavailable, "machine %s is not waited for yet", m.GetMetadata().GetName())
+		return nil, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetMetadata().GetName())
 	}
 	join, err := s.ca.MachineToken(request.GetMachineId(), request.GetAttempt())
 	if err != nil {

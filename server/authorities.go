@@ -11,21 +11,21 @@ import (
 	"github.com/provisionr/provisionr/server/consensus"
 )
 
-// authorityRetry is the pause after authorities could not be changed, as while a server is away.
+// authorityRetry is the pause after a failed change of authorities, for example while a server is down.
 const authorityRetry = 10 * time.Second
 
 // followerLag is how long a healthy follower may take to apply what the leader has.
 const followerLag = time.Second
 
-// keepAuthorities retires authorities whose time has come, and has others follow those that near their end, while this member leads.
+// keepAuthorities retires old authorities and replaces those that expire soon, while this member leads.
 func (s *Server) keepAuthorities(ctx context.Context) error {
-	told := ""
+	logged := ""
 	for {
-		changed := s.authorities()
+		changed := s.watchAuthorities()
 		wait, err := s.changeAuthorities(ctx)
-		if err != nil && !errs.Is(err, errs.Conflict) && err.Error() != told {
-			told = err.Error()
-			s.config.Logger.Warn("the cluster's authorities stay as they are", "err", err)
+		if err != nil && !errs.Is(err, errs.Conflict) && err.Error() != logged {
+			logged = err.Error()
+			s.config.Logger.Warn("cannot rotate the cluster's authorities", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -44,8 +44,8 @@ func (s *Server) changeAuthorities(ctx context.Context) (wait time.Duration, err
 		return authorityRetry, err
 	}
 	if retires {
-		if away := s.away(ctx); len(away) > 0 {
-			return authorityRetry, fmt.Errorf("the authority before the present one is trusted until %s is back or removed", strings.Join(away, ", "))
+		if away := s.laggingMembers(ctx); len(away) > 0 {
+			return authorityRetry, fmt.Errorf("the previous authority stays trusted until %s is back or removed", strings.Join(away, ", "))
 		}
 	}
 	for _, command := range commands {
@@ -56,8 +56,8 @@ func (s *Server) changeAuthorities(ctx context.Context) (wait time.Duration, err
 	return max(time.Until(next), time.Second), nil
 }
 
-// away are the members that do not answer, or that may not have learned of the newest authority.
-func (s *Server) away(ctx context.Context) (names []string) {
+// laggingMembers returns the members that do not answer or may not have the newest authority.
+func (s *Server) laggingMembers(ctx context.Context) (names []string) {
 	index := s.store.Read().Version().GetIndex()
 	select {
 	case <-ctx.Done():

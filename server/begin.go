@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/ca"
@@ -24,9 +25,9 @@ const featureLevel = fsm.Level
 // localName names the provider of system containers and its network.
 const localName = "local"
 
-// belong makes this server a cluster member, unless it is one. It returns the material of a cluster that is about to
-// begin; then the member belongs to it only after beginCluster.
-func (s *Server) belong(ctx context.Context) (*ca.Material, error) {
+// ensureMembership joins a cluster or prepares a new one, unless this server is already a member. For a new cluster it returns the
+// material that beginCluster must commit.
+func (s *Server) ensureMembership(ctx context.Context) (*ca.Material, error) {
 	if s.id.who != nil {
 		return nil, nil
 	}
@@ -54,22 +55,22 @@ func (s *Server) belong(ctx context.Context) (*ca.Material, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.begun = material.ClusterID
+	s.newCluster = material.ClusterID
 	if err := s.id.store.Put(material.Certificate, material.Roots); err != nil {
 		return nil, err
 	}
-	return material, s.id.begin()
+	return material, s.id.markBootstrap()
 }
 
-// removeUnfinished removes the log of a start that was cut off before the member belonged to its cluster: nobody has seen
-// it. A log without the mark of such a start is a cluster's, whose member lost its identity; nothing here may touch it.
+// removeUnfinished deletes the log of an interrupted bootstrap, which no client has seen. A log without the bootstrap mark belongs to
+// a member that lost its identity, and is left alone.
 func (s *Server) removeUnfinished() error {
 	_, err := os.Stat(s.raftDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil && !s.id.beginning() {
-		return errs.New(errs.Conflict, "cannot start: %s holds the log of a cluster, but %s, which says of which one, is missing", s.raftDir(), s.id.file()).
+	if err == nil && !s.id.bootstrapping() {
+		return errs.New(errs.Conflict, "cannot start: %s holds the log of a cluster, but %s, which identifies that cluster, is missing", s.raftDir(), s.id.file()).
 			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
 	}
 	if err == nil {
@@ -81,11 +82,10 @@ func (s *Server) removeUnfinished() error {
 	return nil
 }
 
-// firstObjects are what every cluster begins with.
+// firstObjects returns the objects of a new cluster.
 func (s *Server) firstObjects() []*provisionrv1.Object {
-	const apiVersion = "provisionr/v1"
 	objects := []*provisionrv1.Object{{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
-		ApiVersion: apiVersion, Kind: "Zone", Metadata: &provisionrv1.Metadata{Name: "default"},
+		ApiVersion: spec.APIVersion, Kind: "Zone", Metadata: &provisionrv1.Metadata{Name: "default"},
 		Spec: &provisionrv1.ZoneSpec{Domain: s.config.Domain},
 	}}}}
 	if s.config.Local == nil {
@@ -93,7 +93,7 @@ func (s *Server) firstObjects() []*provisionrv1.Object {
 	}
 	return append(objects,
 		&provisionrv1.Object{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
-			ApiVersion: apiVersion, Kind: "Provider", Metadata: &provisionrv1.Metadata{Name: localName},
+			ApiVersion: spec.APIVersion, Kind: "Provider", Metadata: &provisionrv1.Metadata{Name: localName},
 			Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{
 				Local: &provisionrv1.LocalProvider{Owner: s.config.Name},
 			}},
@@ -104,7 +104,7 @@ func (s *Server) firstObjects() []*provisionrv1.Object {
 func (s *Server) localNetwork() *provisionrv1.Network {
 	cidr := s.config.Local.CIDR
 	return &provisionrv1.Network{
-		ApiVersion: "provisionr/v1", Kind: "Network", Metadata: &provisionrv1.Metadata{Name: localName},
+		ApiVersion: spec.APIVersion, Kind: "Network", Metadata: &provisionrv1.Metadata{Name: localName},
 		Spec: &provisionrv1.NetworkSpec{
 			Cidr: cidr.String(), Provider: localName, Gateway: gatewayOf(cidr).String(), Managed: true,
 		},
@@ -147,7 +147,7 @@ func (s *Server) beginCluster(ctx context.Context, m *ca.Material) error {
 	if err := s.config.Admin(Credentials{Certificate: cert, Key: keyPEM, Roots: m.Roots}); err != nil {
 		return err
 	}
-	return s.id.settle(who{Cluster: m.ClusterID, Name: s.config.Name}, m.Certificate, m.Roots)
+	return s.id.saveMembership(memberID{Cluster: m.ClusterID, Name: s.config.Name}, m.Certificate, m.Roots)
 }
 
 func (s *Server) caller() *provisionrv1.Caller {

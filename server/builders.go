@@ -19,18 +19,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
-// builder makes the providers of one kind.
+// builder creates the providers of one kind.
 type builder struct {
-	// build makes the provider of an object. It calls nobody's API.
+	// build creates a provider without calling any API.
 	build func(*Server, *provisionrv1.Provider) (provider.Provider, error)
 	// bound means that the provider runs only on its owner; capabilities then describes it to the other members.
 	bound        bool
 	capabilities func(*provisionrv1.Provider) provider.Capabilities
-	// host says that building changes the host, and that machines see the owner as the gateway of their network.
+	// host means that building changes the host, and that the owner is the gateway of the machines' network.
 	host bool
 }
 
-// builders are all kinds of providers, by the name of their field in a manifest: here, and nowhere else, a new one is added.
+// builders returns all kinds of providers by their field name in a manifest. A new kind is registered here.
 func builders() map[string]builder {
 	return map[string]builder{
 		"local":     {build: (*Server).buildLocal, bound: true, host: true, capabilities: constant(new(local.Provider).Capabilities())},
@@ -49,7 +49,7 @@ func constant(c provider.Capabilities) func(*provisionrv1.Provider) provider.Cap
 
 func builderOf(p *provisionrv1.Provider) builder { return builders()[spec.ProviderKind(p)] }
 
-// buildLocal returns the one that runs since the start.
+// buildLocal returns the provider that startLocal started.
 func (s *Server) buildLocal(*provisionrv1.Provider) (provider.Provider, error) {
 	if s.local == nil {
 		return nil, provider.Errorf(provider.Invalid, "member %s runs no system containers: start it with --local", s.config.Name)
@@ -57,7 +57,7 @@ func (s *Server) buildLocal(*provisionrv1.Provider) (provider.Provider, error) {
 	return startedBefore{s.local}, nil
 }
 
-// startedBefore hides that a provider could be run: it is running.
+// startedBefore hides the Run method of a provider that is already running.
 type startedBefore struct{ provider.Provider }
 
 func (s *Server) buildSim(p *provisionrv1.Provider) (provider.Provider, error) {
@@ -109,24 +109,24 @@ func (s *Server) buildStatic(p *provisionrv1.Provider) (provider.Provider, error
 	})
 }
 
-// trials make providers of objects that are not applied, for plans.
+// trials creates temporary providers for plans.
 type trials struct {
 	*Server
 }
 
-// Provider returns the one that runs, here or at its owner.
+// Provider returns a running provider, on this member or on its owner.
 func (t trials) Provider(name string) (provider.Provider, error) { return t.directory.Provider(name) }
 
-// Trial returns what the object would make.
+// Trial creates a provider from an object that has not been applied.
 func (t trials) Trial(p *provisionrv1.Provider) (provider.Provider, error) {
 	b := builderOf(p)
 	if b.build == nil || b.host {
-		return nil, errs.New(errs.Unsupported, "a provider of kind %s is made where it is applied", spec.ProviderKind(p))
+		return nil, errs.New(errs.Unsupported, "a provider of kind %s cannot be checked before it is applied", spec.ProviderKind(p))
 	}
 	return b.build(t.Server, p)
 }
 
-// broken is a provider that could not be made: every call says why, and that nothing is known of machines.
+// broken stands in for a provider that could not be created. Every call fails with the cause, so its machines count as unknown.
 type broken struct {
 	err  error
 	caps provider.Capabilities

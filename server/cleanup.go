@@ -14,11 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu"
 )
 
-// QemuDir is where the providers of kind qemu of a member keep their machines, one folder for each.
+// QemuDir returns the directory that has a subdirectory of machines for each qemu provider.
 func QemuDir(dataDir string) string { return filepath.Join(dataDir, "qemu") }
 
-// CleanHost removes the machines of a member of a cluster from this host, with all that was made for them. The member must
-// not run.
+// CleanHost removes a stopped member's machines, and everything created for them, from this host.
 func CleanHost(ctx context.Context, dataDir, cluster string, logger *slog.Logger) error {
 	err := cleanLocal(ctx, dataDir, cluster, logger)
 	names, readErr := os.ReadDir(QemuDir(dataDir))

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -46,29 +47,29 @@ type Config struct {
 	ClusterName string
 	// Domain of the default zone, used when the cluster begins. Default: provisionr.internal.
 	Domain string
-	// DataDir is made where missing. Required.
+	// DataDir is created if it is missing. Required.
 	DataDir string
 	// Listen are the host addresses to listen on, besides the gateway of a local network. Default: all.
 	Listen []netip.Addr
 	// Advertise is the host name or address by which members, agents and callers reach this member. Required.
 	Advertise string
 	Ports     Ports
-	// DNSRateLimit is how many answers of one kind a network that is none of the cluster's gets in a second over UDP: an IPv4
-	// /24 or IPv6 /56. Default: 1000.
+	// DNSRateLimit is the number of UDP answers of one kind per second for each IPv4 /24 or IPv6 /56 outside the cluster's networks.
+	// Default: 1000.
 	DNSRateLimit int
-	// Bootstrap begins a cluster where DataDir holds none yet.
+	// Bootstrap creates a cluster if DataDir has none.
 	Bootstrap bool
-	// JoinToken and JoinAddress (host:port of a member's API) join a cluster where DataDir holds none yet.
+	// JoinToken and JoinAddress (host:port of a member's API) join a cluster if DataDir has none.
 	JoinToken, JoinAddress string
 	// AgentDir holds provisionr-agent-GOARCH for each architecture of machines. Required.
 	AgentDir string
-	// NetworkHosts are the addresses of this host by name of the network that sees it under another than Advertise.
+	// NetworkHosts maps a network's name to this host's address in it, if that differs from Advertise.
 	NetworkHosts map[string]string
 	// Admin gets the credentials of the first user, in PEM, when a cluster begins. Required with Bootstrap.
 	Admin func(Credentials) error
-	// Ready is called once, when the member serves; it decides and changes nothing by itself before Ready returns. Default: nothing.
+	// Ready is called once, when the member serves. The control loops start after it returns. Default: nothing.
 	Ready func()
-	// CacheDir keeps what providers of this host can make again, for all clusters of the host. Default: /var/cache/provisionr.
+	// CacheDir holds providers' reproducible data, shared by all clusters on the host. Default: /var/cache/provisionr.
 	CacheDir string
 	// Local switches the local provider on; nil leaves it off.
 	Local *Local
@@ -96,14 +97,14 @@ type Config struct {
 	Simulate func(ctx context.Context, m sim.Machine) error
 	// Simulation is for tests of the whole system.
 	Simulation Simulation
-	// Version is reported.
+	// Version is the release that this member reports.
 	Version string
 	// Progress gets a line for each long step at the start. Default: none.
 	Progress func(line string)
 	// Logger gets everything else. Required.
 	Logger *slog.Logger
 
-	// patience is how long members hear nothing of each other before another leads. Default: consensus's.
+	// patience overrides Raft's heartbeat, election and lease timeouts in tests.
 	patience time.Duration
 }
 
@@ -113,15 +114,10 @@ type Credentials struct {
 }
 
 func (c *Config) check() error {
-	def := func(p *uint16, port uint16) {
-		if *p == 0 {
-			*p = port
-		}
+	c.Ports = Ports{
+		API: cmp.Or(c.Ports.API, port.API), Agent: cmp.Or(c.Ports.Agent, port.Agents),
+		Member: cmp.Or(c.Ports.Member, port.Members), DNS: cmp.Or(c.Ports.DNS, 53),
 	}
-	def(&c.Ports.API, port.API)
-	def(&c.Ports.Agent, port.Agents)
-	def(&c.Ports.Member, port.Members)
-	def(&c.Ports.DNS, 53)
 	c.Simulation.setDefaults()
 	if c.DNSRateLimit <= 0 {
 		c.DNSRateLimit = 1000
@@ -129,25 +125,17 @@ func (c *Config) check() error {
 	if c.AuditDays <= 0 {
 		c.AuditDays = DefaultAuditDays
 	}
-	if c.ClusterName == "" {
-		c.ClusterName = "provisionr"
-	}
-	if c.Domain == "" {
-		c.Domain = "provisionr.internal"
-	}
+	c.ClusterName = cmp.Or(c.ClusterName, "provisionr")
+	c.Domain = cmp.Or(c.Domain, "provisionr.internal")
+	c.CacheDir = cmp.Or(c.CacheDir, "/var/cache/provisionr")
 	if c.Progress == nil {
 		c.Progress = func(string) {}
 	}
 	if c.Ready == nil {
 		c.Ready = func() {}
 	}
-	if c.CacheDir == "" {
-		c.CacheDir = "/var/cache/provisionr"
-	}
-	if c.Local != nil {
-		if !c.Local.CIDR.IsValid() {
-			c.Local.CIDR = netip.MustParsePrefix("10.213.0.0/24")
-		}
+	if c.Local != nil && !c.Local.CIDR.IsValid() {
+		c.Local.CIDR = netip.MustParsePrefix("10.213.0.0/24")
 	}
 	switch {
 	case c.Name == "":
@@ -155,9 +143,9 @@ func (c *Config) check() error {
 	case c.DataDir == "":
 		return errs.New(errs.Invalid, "cannot start: no data directory").WithHint("give --data")
 	case c.Advertise == "":
-		return errs.New(errs.Invalid, "cannot start: no address to advertise").WithHint("give --advertise HOST, as the others reach this host")
+		return errs.New(errs.Invalid, "cannot start: no address to advertise").WithHint("give --advertise HOST, the address at which others reach this host")
 	case c.Bootstrap && c.JoinToken != "":
-		return errs.New(errs.Invalid, "cannot start: a member either begins a cluster or joins one").WithHint("give --bootstrap or --join, not both")
+		return errs.New(errs.Invalid, "cannot start: a server either creates a cluster or joins one").WithHint("give --bootstrap or --join, not both")
 	}
 	return c.OIDC.Check()
 }
@@ -167,31 +155,26 @@ func (c *Config) hosts(gateways ...netip.Addr) []netip.Addr {
 	if len(c.Listen) == 0 {
 		return []netip.Addr{netip.IPv6Unspecified()}
 	}
-	all := append([]netip.Addr{}, c.Listen...)
-	for _, g := range gateways {
-		covered := false
-		for _, l := range all {
-			covered = covered || l == g || l.IsUnspecified()
-		}
-		if !covered {
-			all = append(all, g)
-		}
-	}
-	return all
+	return slices.Concat(c.Listen, slices.DeleteFunc(slices.Clone(gateways), c.listensOn))
 }
 
-// checkNetwork refuses a range of the local provider that is not that of its network in the cluster, if that is there.
+// listensOn reports whether the configured addresses cover an address.
+func (c *Config) listensOn(a netip.Addr) bool {
+	return len(c.Listen) == 0 || slices.Contains(c.Listen, a) || slices.ContainsFunc(c.Listen, netip.Addr.IsUnspecified)
+}
+
+// checkNetwork rejects a local provider's range that differs from that of its existing network.
 func (c *Config) checkNetwork(n *provisionrv1.Network) error {
 	present := n.GetSpec().GetCidr()
 	if c.Local == nil || n == nil || present == c.Local.CIDR.String() {
 		return nil
 	}
 	return errs.New(errs.Invalid, "cannot start: the network %s has the range %s, not %s", localName, present, c.Local.CIDR).
-		WithHint("give the range %s: it cannot change while the cluster lives", present)
+		WithHint("give the range %s: it cannot change after the cluster is created", present)
 }
 
-// dnsHosts are the addresses that DNS listens on: the gateways and those configured or, where none is, the advertised
-// one. Loopback addresses and wildcards are left to the host's own resolver where there is another.
+// dnsHosts returns the addresses for DNS: the gateways, and the configured addresses or else the advertised one. Loopback and the
+// wildcard are a last resort, because the host's own resolver may use them.
 func (c *Config) dnsHosts(gateways ...netip.Addr) []netip.Addr {
 	configured := c.Listen
 	if advertised, err := netip.ParseAddr(c.Advertise); err == nil && len(configured) == 0 {

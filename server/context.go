@@ -16,14 +16,14 @@ func ContextOf(dir string) (contexts.Context, error) {
 	if err != nil {
 		return none, errs.New(errs.Internal, "cannot find the data directory: %w", err)
 	}
-	if err := isIdentity(dir); err != nil {
+	if err := checkIdentity(dir); err != nil {
 		return none, err
 	}
 	id, err := openIdentity(dir)
 	if err != nil {
 		return none, err
 	}
-	known, err := id.recall()
+	known, err := id.loadServers()
 	if err == nil && known == nil {
 		err = errs.New(errs.Unavailable, "the server in %s has not served yet with this version", dir).WithHint("start it, and try again")
 	}

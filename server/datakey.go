@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// keySettle is how long a data key fault must persist before a member acts. Joins and removals take several commands, and their
+	// keyGrace is how long a data key fault must persist before a member acts. Joins and removals take several commands, and their
 	// intermediate states are not faults.
-	keySettle = 2 * time.Second
-	// maxKeyPause bounds the pause between two attempts, which doubles from keySettle.
+	keyGrace = 2 * time.Second
+	// maxKeyPause bounds the pause between two attempts, which doubles from keyGrace.
 	maxKeyPause = 5 * time.Minute
 	// keyTimeout bounds one attempt: a cluster of many secrets takes many commands.
 	keyTimeout = time.Minute
@@ -29,8 +29,8 @@ const (
 // after the snapshot without the key and brings back a key that removed servers hold; a rotation may also have been interrupted. It
 // acts on the current state, not on events.
 //
-// One member acts: of those that have the key the leader or, where it has none itself, the first by name; the others wait
-// longer, in case it cannot. Two that act at once do no harm: the second change of the same key is refused.
+// Members that have the key act in turn: the leader first, then the others by name, each after a longer wait. If two act at once, the
+// second change is rejected.
 type dataKey struct {
 	self   string
 	store  *state.Store
@@ -39,17 +39,17 @@ type dataKey struct {
 	caller *provisionrv1.Caller
 	log    *slog.Logger
 
-	// faults are those seen last, in the data key of row, and due is when this member acts. Without faults all are zero.
+	// faults were last seen in row, and due is when this member acts on them. Without faults all are zero.
 	faults string
 	row    *raftlogv1.SealedKey
 	due    time.Time
 	pause  time.Duration
-	// told is the last message logged; reported is set once the fault's single event has been recorded.
-	told     string
+	// logged is the last message logged; reported is set once the fault's single event has been recorded.
+	logged   string
 	reported bool
 }
 
-// keyRaft is what a dataKey needs of consensus.
+// keyRaft is the part of consensus that dataKey uses.
 type keyRaft interface {
 	// Servers are the names of the Raft configuration.
 	Servers() []string
@@ -57,7 +57,7 @@ type keyRaft interface {
 	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error)
 }
 
-// keyHolder opens the data key for others.
+// keyHolder wraps and rotates the data key.
 type keyHolder interface {
 	Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
 	Evict(member string) ([]*raftlogv1.Command, error)
@@ -97,17 +97,17 @@ func faultsOf(s *state.Snapshot, servers []string) (f keyFaults) {
 	return f
 }
 
-// String is empty where nothing is wrong.
+// String is empty if there is no fault.
 func (f keyFaults) String() string {
 	var all []string
 	if len(f.lacking) > 0 {
 		all = append(all, "the data key is not wrapped for "+strings.Join(f.lacking, ", "))
 	}
 	if len(f.strangers) > 0 {
-		all = append(all, "the data key is known to "+strings.Join(f.strangers, ", ")+", which is no member")
+		all = append(all, "the data key is known to "+strings.Join(f.strangers, ", ")+", which is not a member")
 	}
 	if f.unfinished {
-		all = append(all, "an exchange of the data key was cut off")
+		all = append(all, "a rotation of the data key was interrupted")
 	}
 	return strings.Join(all, "; ")
 }
@@ -142,28 +142,28 @@ func (k *dataKey) run(ctx context.Context) error {
 	}
 }
 
-// step acts if it is time and returns when to look again, or 0: at the next change of the state.
+// step repairs faults that are due. It returns the time until the next check, or 0 to wait for a change of the state.
 func (k *dataKey) step(ctx context.Context) time.Duration {
 	s := k.store.Read()
 	f := faultsOf(s, k.raft.Servers())
 	text := f.String()
 	if text == "" {
-		k.faults, k.row, k.due, k.pause, k.told, k.reported = "", nil, time.Time{}, 0, "", false
+		k.faults, k.row, k.due, k.pause, k.logged, k.reported = "", nil, time.Time{}, 0, "", false
 		return 0
 	}
 	turn := f.turn(k.self, k.raft.Leader())
 	if text != k.faults || s.SealedKey() != k.row {
-		k.pause = max(k.pause, keySettle)
+		k.pause = max(k.pause, keyGrace)
 		k.faults, k.row, k.due = text, s.SealedKey(), time.Now().Add(k.pause*time.Duration(1+max(turn, 0)))
 	}
 	if wait := time.Until(k.due); wait > 0 {
 		return wait
 	}
 	if turn < 0 {
-		k.wait(ctx, f)
-	} else if err := k.mend(ctx, f); err == nil {
-		return keySettle
-	} else if ctx.Err() == nil && !errs.Is(err, errs.Conflict) { // someone else changes the key: it is looked at again
+		k.reportWaiting(ctx, f)
+	} else if err := k.repair(ctx, f); err == nil {
+		return keyGrace
+	} else if ctx.Err() == nil && !errs.Is(err, errs.Conflict) { // A conflict means that another member is changing the key.
 		k.warn(ctx, fmt.Sprintf("%s: server %s cannot repair it: %v", text, k.self, err), true)
 	}
 	k.pause = min(2*k.pause, maxKeyPause)
@@ -171,8 +171,8 @@ func (k *dataKey) step(ctx context.Context) time.Duration {
 	return k.pause
 }
 
-// wait reports that this member waits for another or, as the leader, that there is none to wait for.
-func (k *dataKey) wait(ctx context.Context, f keyFaults) {
+// reportWaiting warns that this member waits for the key or, on the leader, that no member has it.
+func (k *dataKey) reportWaiting(ctx context.Context, f keyFaults) {
 	switch {
 	case len(f.able) == 0 && k.raft.Leader() == k.self:
 		k.warn(ctx, "no server has the data key: none can open the cluster's secrets; restore a snapshot that one of them can open", true)
@@ -181,8 +181,8 @@ func (k *dataKey) wait(ctx context.Context, f keyFaults) {
 	}
 }
 
-// mend gives the data key to members that lack it. Where others know it too, everybody gets a new one instead.
-func (k *dataKey) mend(ctx context.Context, f keyFaults) error {
+// repair wraps the data key for members that lack it. It rotates the key instead if a non-member has it or a rotation is unfinished.
+func (k *dataKey) repair(ctx context.Context, f keyFaults) error {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
 	if len(f.strangers) > 0 || f.unfinished {
@@ -200,7 +200,7 @@ func (k *dataKey) mend(ctx context.Context, f keyFaults) error {
 	}
 	var failed error
 	for _, name := range f.lacking {
-		// One that cannot be given the key does not keep it from the others.
+		// A failure for one member must not block the others.
 		if err := k.wrap(ctx, name); err != nil {
 			failed = err
 			continue
@@ -225,8 +225,8 @@ func (k *dataKey) do(ctx context.Context, cmd *raftlogv1.Command) error {
 
 // warn logs the message when it changes. If event is set, it also records an event, once until the fault clears.
 func (k *dataKey) warn(ctx context.Context, message string, event bool) {
-	if message != k.told {
-		k.told = message
+	if message != k.logged {
+		k.logged = message
 		k.log.Warn("the cluster's secrets cannot be opened everywhere", "reason", message)
 	}
 	if event && !k.reported {
@@ -239,9 +239,9 @@ func (k *dataKey) record(ctx context.Context, e *provisionrv1.Event) {
 	if !e.GetWarning() {
 		k.log.Info("the data key was repaired", "event", e.GetReason(), "message", e.GetMessage())
 	}
-	ctx, cancel := context.WithTimeout(ctx, sayTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	err := k.do(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
+	err := k.do(ctx, eventCommand(e))
 	if err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot record an event", "err", err)
 	}

@@ -174,9 +174,9 @@ func TestDataKey(t *testing.T) {
 	for name, test := range map[string]func(k *keyed){
 		"the leader wraps": func(k *keyed) {
 			k.run()
-			k.after(keySettle / 2)
+			k.after(keyGrace / 2)
 			k.opens("a")
-			k.after(keySettle)
+			k.after(keyGrace)
 			k.opens("a", "b", "c")
 			k.after(time.Hour)
 			if k.changes != 3 {
@@ -188,7 +188,7 @@ func TestDataKey(t *testing.T) {
 		"another wraps for the leader": func(k *keyed) {
 			k.leader = "c"
 			k.run()
-			k.after(2 * keySettle)
+			k.after(2 * keyGrace)
 			k.opens("a", "b", "c")
 		},
 		"one that has it cannot open it": func(k *keyed) {
@@ -218,7 +218,7 @@ func TestDataKey(t *testing.T) {
 				k.t.Fatal(err)
 			}
 			k.commit(commands...)
-			k.after(keySettle / 2)
+			k.after(keyGrace / 2)
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}})
 			k.after(time.Hour)
 			k.opens("a", "b")

@@ -20,15 +20,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// cookieCheck is how often the secrets of cookies are looked up: they change once a day.
+// cookieCheck is how often the DNS cookie secrets are refreshed. They change once a day.
 const cookieCheck = time.Minute
 
-// catchUp is how long the zones wait for this member's state to be the cluster's: names of long ago are worth more than none.
+// catchUp is how long DNS waits for this member's state to catch up. After that, stale answers are better than none.
 const catchUp = 10 * time.Second
 
-// resolution is the DNS service of a member: the zones of the state, their keys, their secondaries and who asks. It answers at
-// any number of addresses, which come with networks.
-type resolution struct {
+// dnsService serves the zones, signs them and transfers them to secondaries. Listeners are added as networks appear.
+type dnsService struct {
 	server    *Server
 	log       *slog.Logger
 	online    *dnssec.Online
@@ -38,16 +37,15 @@ type resolution struct {
 	// set holds the zones being served.
 	set atomic.Pointer[zone.Set]
 
-	mu sync.Mutex
-	// listeners answer from the zones.
+	mu        sync.Mutex
 	listeners []*dnsserver.Server
 }
 
-// serveNames keeps zones and their copies at the state, and answers at the hosts' DNS port.
+// serveNames starts the DNS service on the given addresses.
 func (s *Server) serveNames(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	log := s.config.Logger.With("part", "dns")
-	workers := max(1, runtime.GOMAXPROCS(0)/2) // The others answer.
-	r := &resolution{server: s, log: log, online: dnssec.NewOnline(dnssec.OnlineConfig{Workers: workers})}
+	workers := max(1, runtime.GOMAXPROCS(0)/2) // The other half answers queries.
+	r := &dnsService{server: s, log: log, online: dnssec.NewOnline(dnssec.OnlineConfig{Workers: workers})}
 	r.cookies.Store(&[2][16]byte{})
 	var err error
 	if r.transfers, err = transfer.New(transfer.Config{Set: r.set.Load, Policy: s.zoneKeys.Policy, Online: r.online.Answer, Logger: log}); err != nil {
@@ -63,17 +61,17 @@ func (s *Server) serveNames(ctx context.Context, group *errgroup.Group, hosts []
 	if err := r.listen(ctx, group, hosts); err != nil {
 		return err
 	}
-	for _, run := range []func(context.Context) error{r.transfers.Run, r.late(publisher.Run), r.notifyLate, r.keepCookies} {
+	for _, run := range []func(context.Context) error{r.transfers.Run, r.afterCatchUp(publisher.Run), r.notifyLate, r.keepCookies} {
 		group.Go(func() error { return run(ctx) })
 	}
 	group.Go(func() error { return s.zoneKeys.Follow(ctx, r.online) })
-	group.Go(func() error { return s.queries.follow(ctx, r.queries) })
-	group.Go(func() error { return r.known.follow(ctx, s.store) })
+	group.Go(func() error { return s.queries.sample(ctx, r.queries) })
+	group.Go(func() error { return r.known.watch(ctx, s.store) })
 	return nil
 }
 
-// listen answers at the hosts' DNS port too, until ctx ends.
-func (r *resolution) listen(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
+// listen serves DNS on further addresses until ctx ends.
+func (r *dnsService) listen(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	config := r.server.config
 	if config.Simulation.Zones != nil {
 		return nil
@@ -95,21 +93,20 @@ func (r *resolution) listen(ctx context.Context, group *errgroup.Group, hosts []
 	l.Use(r.set.Load())
 	r.listeners = append(r.listeners, l)
 	group.Go(func() error {
-		defer r.leave(l)
+		defer r.removeListener(l)
 		return l.Run(ctx)
 	})
 	return nil
 }
 
-// leave forgets a listener that has ended.
-func (r *resolution) leave(l *dnsserver.Server) {
+func (r *dnsService) removeListener(l *dnsserver.Server) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.listeners = slices.DeleteFunc(r.listeners, func(have *dnsserver.Server) bool { return have == l })
 }
 
 // Set starts serving the zones, then notifies the secondaries unless they may have newer data.
-func (r *resolution) Set(zones []*zone.Zone) error {
+func (r *dnsService) Set(zones []*zone.Zone) error {
 	set, err := zone.NewSet(zones)
 	if err != nil {
 		return err
@@ -131,7 +128,7 @@ func (r *resolution) Set(zones []*zone.Zone) error {
 	return nil
 }
 
-func (r *resolution) notify(zones []*zone.Zone) {
+func (r *dnsService) notify(zones []*zone.Zone) {
 	origins := make([]string, len(zones))
 	for i, z := range zones {
 		origins[i] = z.Origin()
@@ -139,8 +136,8 @@ func (r *resolution) notify(zones []*zone.Zone) {
 	r.transfers.Notify(origins...)
 }
 
-// late runs something as soon as the state has caught up, else after a while.
-func (r *resolution) late(run func(context.Context) error) func(context.Context) error {
+// afterCatchUp delays run until the state has caught up, or for catchUp at most.
+func (r *dnsService) afterCatchUp(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
@@ -153,7 +150,7 @@ func (r *resolution) late(run func(context.Context) error) func(context.Context)
 }
 
 // notifyLate notifies the secondaries of zone versions served before the state caught up.
-func (r *resolution) notifyLate(ctx context.Context) error {
+func (r *dnsService) notifyLate(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-r.server.caughtUp:
@@ -164,8 +161,8 @@ func (r *resolution) notifyLate(ctx context.Context) error {
 	return nil
 }
 
-// keepCookies keeps the secrets of cookies, which all members derive alike. Until the cluster's keys are there, there are none.
-func (r *resolution) keepCookies(ctx context.Context) error {
+// keepCookies refreshes the DNS cookie secrets, which every member derives from the cluster's keys once it has them.
+func (r *dnsService) keepCookies(ctx context.Context) error {
 	for {
 		changed := r.server.store.Watch(state.TableCluster)
 		if secrets, err := r.server.ca.CookieSecrets(time.Now()); err == nil {
@@ -183,7 +180,7 @@ func (r *resolution) keepCookies(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(time.Second): // every change of a name is one of the cluster
+		case <-time.After(time.Second): // Every change of a name also changes that table, so limit the rate.
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // TestListeners: whoever listens answers from the zones of now, whether it came before or after them, until it ends.
 func TestListeners(t *testing.T) {
-	r := &resolution{server: &Server{config: Config{Name: "a"}}, log: slog.New(slog.DiscardHandler)}
+	r := &dnsService{server: &Server{config: Config{Name: "a"}}, log: slog.New(slog.DiscardHandler)}
 	publish := func(serial uint32) {
 		z, err := zone.Build(zone.Config{Origin: "example.org", Serial: serial, TTL: 30, NS: []zone.NameServer{{Name: "ns.example.net"}}})
 		if err == nil {
@@ -58,7 +58,7 @@ func TestLate(t *testing.T) {
 			time.AfterFunc(after, func() { close(caughtUp) })
 			begin := time.Now()
 			var ran time.Duration
-			run := (&resolution{server: &Server{caughtUp: caughtUp}}).late(func(context.Context) error {
+			run := (&dnsService{server: &Server{caughtUp: caughtUp}}).afterCatchUp(func(context.Context) error {
 				ran = time.Since(begin)
 				return nil
 			})
@@ -68,7 +68,7 @@ func TestLate(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		run := (&resolution{server: &Server{caughtUp: make(chan struct{})}}).late(func(context.Context) error {
+		run := (&dnsService{server: &Server{caughtUp: make(chan struct{})}}).afterCatchUp(func(context.Context) error {
 			t.Error("published after the end")
 			return nil
 		})

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// future is the state as it would be after the caller had applied objects: the same commands on a copy that nobody else sees.
+// future applies objects to a private copy of the state and returns the result.
 func (s *Server) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObjects) (*state.Snapshot, error) {
 	copied := s.store.Fork()
 	command := &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: objects}}
@@ -27,13 +27,13 @@ func (s *Server) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObj
 	present := copied.Read()
 	if need, level := fsm.Needs(command), present.FeatureLevel(); need > level {
 		return nil, errs.New(errs.Unsupported, "this needs feature level %d, the cluster is at %d", need, level).
-			WithHint("upgrade all servers: the feature level follows")
+			WithHint("upgrade all servers: the feature level then rises automatically")
 	}
 	machine := fsm.New(copied, featureLevel, slog.New(slog.DiscardHandler))
 	results := machine.Apply(present.Version().GetIndex()+1, entry)
 	switch {
 	case len(results) != 1:
-		return nil, errs.New(errs.Internal, "cannot tell what applying would lead to: %w", machine.Stopped())
+		return nil, errs.New(errs.Internal, "cannot preview the change: %w", machine.Stopped())
 	case results[0].Err != nil:
 		return nil, results[0].Err
 	}

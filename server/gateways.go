@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,11 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// gatewayRetry is how long to wait before listening on a gateway again: its bridge is made with the network.
+// gatewayRetry is the pause between attempts to listen on a gateway, whose bridge may not exist yet.
 const gatewayRetry = time.Second
 
-// gateways are the addresses that this host has on the networks which its own providers make, by network: the machines
-// there reach this member, and its DNS, by them.
+// gateways returns this host's address in each network of its own providers. Machines reach the member and its DNS there.
 func (s *Server) gateways(snapshot *state.Snapshot) map[string]netip.Addr {
 	all := map[string]netip.Addr{}
 	for n := range snapshot.Networks() {
@@ -44,8 +42,8 @@ func (s *Server) gatewayOwner(snapshot *state.Snapshot, n *provisionrv1.Network)
 	return spec.Owner(p)
 }
 
-// serveGateways follows the networks: it tells the others by which address machines reach this member, and listens there.
-// Those of known are served already. A gateway that is gone costs nothing, and is listened on until the member stops.
+// serveGateways publishes and listens on the gateway of each new network. Those in known are already served. The listeners of a
+// deleted network stay open until the member stops, which is harmless.
 func (s *Server) serveGateways(ctx context.Context, known []netip.Addr) error {
 	served := slices.Clone(known)
 	group, ctx := errgroup.WithContext(ctx)
@@ -54,7 +52,7 @@ func (s *Server) serveGateways(ctx context.Context, known []netip.Addr) error {
 			changed := s.store.Watch(state.TableNetworks, state.TableProviders)
 			var again <-chan time.Time
 			wanted := s.gateways(s.store.Read())
-			if s.current.Load() && !s.tell(ctx) {
+			if s.current.Load() && !s.publishGateways(ctx) {
 				again = time.After(gatewayRetry)
 			}
 			for _, gateway := range wanted {
@@ -77,21 +75,21 @@ func (s *Server) serveGateways(ctx context.Context, known []netip.Addr) error {
 	return group.Wait()
 }
 
-// tell brings this member's record up to date.
-func (s *Server) tell(ctx context.Context) bool {
+// publishGateways updates this member's record and reports whether that succeeded.
+func (s *Server) publishGateways(ctx context.Context) bool {
 	if s.store.Read().Member(s.config.Name) == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, sayTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	err := s.putRecord(ctx)
 	if err != nil && ctx.Err() == nil {
-		s.config.Logger.Warn("cannot tell the others of a network", "err", err)
+		s.config.Logger.Warn("cannot publish this server's address on a network", "err", err)
 	}
 	return err == nil
 }
 
-// serveGateway listens on a gateway; false says that the host has no such address yet.
+// serveGateway listens on a gateway. It returns false if the host does not have the address yet.
 func (s *Server) serveGateway(ctx context.Context, group *errgroup.Group, gateway netip.Addr) bool {
 	var opened []net.Listener
 	fail := func() bool {
@@ -100,22 +98,21 @@ func (s *Server) serveGateway(ctx context.Context, group *errgroup.Group, gatewa
 		}
 		return false
 	}
-	covered := len(s.config.Listen) == 0 || slices.ContainsFunc(s.config.Listen, func(l netip.Addr) bool { return l == gateway || l.IsUnspecified() })
-	if covered {
-		// The ports are open, and the address need not be there for that. DNS is never on wildcards: see dnsHosts.
+	if s.config.listensOn(gateway) {
+		// The TCP ports are already open. DNS needs the address itself: see dnsHosts.
 		if !hasAddress(gateway) {
 			return false
 		}
 	} else {
 		for _, port := range []uint16{s.config.Ports.API, s.config.Ports.Agent} {
-			l, err := net.Listen("tcp", net.JoinHostPort(gateway.String(), strconv.Itoa(int(port))))
+			l, err := net.Listen("tcp", netip.AddrPortFrom(gateway, port).String())
 			if err != nil {
 				return fail()
 			}
 			opened = append(opened, l)
 		}
 	}
-	// A port that another program has is no reason to end the member: machines answer each other's names themselves.
+	// A DNS port in use is not fatal, because machines resolve each other's names locally.
 	names, dns := errgroup.WithContext(ctx)
 	if err := s.names.listen(dns, names, []netip.Addr{gateway}); err != nil {
 		s.config.Logger.Warn("cannot answer dns on a gateway", "gateway", gateway, "err", err)
@@ -135,7 +132,6 @@ func (s *Server) serveGateway(ctx context.Context, group *errgroup.Group, gatewa
 	return true
 }
 
-// hasAddress reports whether the host has an address.
 func hasAddress(a netip.Addr) bool {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {

@@ -25,8 +25,8 @@ import (
 // LocalDir is where the local provider of a member keeps its machines.
 func LocalDir(dataDir string) string { return filepath.Join(dataDir, "local") }
 
-// hostNetwork starts the providers of this host and returns the gateways to listen on besides.
-func (s *Server) hostNetwork(ctx context.Context, group *errgroup.Group) (gateways []netip.Addr, err error) {
+// startProviders starts the providers of this host and returns the gateways to listen on.
+func (s *Server) startProviders(ctx context.Context, group *errgroup.Group) (gateways []netip.Addr, err error) {
 	s.directory, err = remote.NewDirectory(remote.Config{
 		Self: s.config.Name, Local: &s.providers, Conns: s.conns,
 		Owner:        func(name string) string { return spec.Owner(s.store.Read().Provider(name)) },
@@ -38,9 +38,9 @@ func (s *Server) hostNetwork(ctx context.Context, group *errgroup.Group) (gatewa
 	keep := &keeper{
 		self: s.config.Name, store: s.store, registry: &s.providers, log: s.config.Logger.With("part", "provider"),
 		build: func(p *provisionrv1.Provider) (provider.Provider, error) { return builderOf(p).build(s, p) },
-		say: func(ctx context.Context, p *provisionrv1.Provider, err error) {
+		report: func(ctx context.Context, p *provisionrv1.Provider, err error) {
 			group.Go(func() error {
-				s.sayBroken(ctx, p, err)
+				s.reportBroken(ctx, p, err)
 				return nil
 			})
 		},
@@ -56,7 +56,7 @@ func (s *Server) hostNetwork(ctx context.Context, group *errgroup.Group) (gatewa
 	return gateways, nil
 }
 
-// capabilities are those of a provider that another member owns.
+// capabilities describes a provider that another member owns.
 func (s *Server) capabilities(name string) provider.Capabilities {
 	p := s.store.Read().Provider(name)
 	if b := builderOf(p); b.capabilities != nil {
@@ -81,7 +81,7 @@ func (s *Server) startLocal(ctx context.Context, group *errgroup.Group) (gateway
 	return []netip.Addr{gatewayOf(s.config.Local.CIDR)}, nil
 }
 
-// site is where a provider that runs machines on this host keeps them.
+// site configures a provider that runs machines on this host.
 func (s *Server) site(name, dir string, logger *slog.Logger) host.Site {
 	return host.Site{
 		ClusterID: s.cluster(), Name: name, DataDir: dir, Logger: logger,
@@ -106,7 +106,7 @@ func (s *Server) repositoryHost(host string) bool {
 // seed returns the inputs for the user-data of machines in a network.
 func (s *Server) seed(snapshot *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error) {
 	if owner := s.gatewayOwner(snapshot, network); owner != "" && snapshot.Member(owner).GetNetworkHosts()[network.GetMetadata().GetName()] == "" {
-		return nil, errs.New(errs.Unavailable, "member %s has not said yet by which address machines of network %s reach it", owner, network.GetMetadata().GetName())
+		return nil, errs.New(errs.Unavailable, "member %s has not yet published its address on network %s", owner, network.GetMetadata().GetName())
 	}
 	return s.plannedSeed(snapshot, network)
 }
@@ -118,7 +118,7 @@ func (s *Server) plannedSeed(snapshot *state.Snapshot, network *provisionrv1.Net
 	return seed, nil
 }
 
-// consoleTimeout bounds the question for a console.
+// consoleTimeout bounds a request for a machine's console output.
 const consoleTimeout = 10 * time.Second
 
 // consoles asks a machine's provider for its console.

@@ -12,19 +12,19 @@ import (
 	"github.com/provisionr/provisionr/server/seal"
 )
 
-// identity is who this member is, as kept in DATA/identity.
+// identity is the content of DATA/identity.
 type identity struct {
 	dir   string
 	store *pki.Store
 	seal  *seal.MemberKey
-	// fingerprint is that of the key of the member's certificates, by which the others know it.
+	// fingerprint identifies the key of the member's certificates to the other members.
 	fingerprint string
 	// who is nil before the member belongs to a cluster.
-	who *who
+	who *memberID
 }
 
-// who is the content of DATA/identity/member.json. It is written last: with it the member belongs to the cluster.
-type who struct {
+// memberID is the content of DATA/identity/member.json. Writing it is the last step of becoming a member.
+type memberID struct {
 	Cluster string `json:"cluster"`
 	Name    string `json:"name"`
 }
@@ -48,16 +48,16 @@ func openIdentity(dir string) (*identity, error) {
 	id := &identity{dir: dir, store: store, seal: key, fingerprint: fingerprint}
 	data, err := os.ReadFile(id.file())
 	if err == nil {
-		// A crash may have left it behind; later it would give the log away.
-		err = id.begun()
+		// A mark left by a crash would let a later bootstrap delete the log.
+		err = id.clearBootstrapMark()
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, nil
 	}
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read who this member is: %w", err)
+		return nil, errs.New(errs.Internal, "cannot read this server's identity: %w", err)
 	}
-	id.who = &who{}
+	id.who = &memberID{}
 	if err := json.Unmarshal(data, id.who); err != nil || id.who.Cluster == "" || id.who.Name == "" {
 		return nil, errs.New(errs.Internal, "cannot read %s: it does not name a cluster and a member", id.file()).
 			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
@@ -67,37 +67,36 @@ func openIdentity(dir string) (*identity, error) {
 
 func (i *identity) file() string { return filepath.Join(i.dir, "member.json") }
 
-// mark is the file that says that a cluster is about to begin here.
-func (i *identity) mark() string { return filepath.Join(i.dir, "beginning") }
+// bootstrapMark is a file that exists while a cluster is being created.
+func (i *identity) bootstrapMark() string { return filepath.Join(i.dir, "beginning") }
 
-// begin marks the data written from now on as incomplete, until settle is called.
-func (i *identity) begin() error { return pki.WriteFile(i.mark(), nil) }
+// markBootstrap marks the data written from now on as incomplete, until saveMembership is called.
+func (i *identity) markBootstrap() error { return pki.WriteFile(i.bootstrapMark(), nil) }
 
-func (i *identity) beginning() bool {
-	_, err := os.Stat(i.mark())
+func (i *identity) bootstrapping() bool {
+	_, err := os.Stat(i.bootstrapMark())
 	return err == nil
 }
 
-// begun removes the mark.
-func (i *identity) begun() error {
-	if err := os.Remove(i.mark()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errs.New(errs.Internal, "cannot finish the beginning of a cluster: %w", err)
+func (i *identity) clearBootstrapMark() error {
+	if err := os.Remove(i.bootstrapMark()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errs.New(errs.Internal, "cannot finish creating the cluster: %w", err)
 	}
 	return nil
 }
 
-// settle makes the member one of the cluster.
-func (i *identity) settle(w who, chain, roots []byte) error {
+// saveMembership stores the certificate and completes a join or bootstrap.
+func (i *identity) saveMembership(w memberID, chain, roots []byte) error {
 	if err := i.store.Put(chain, roots); err != nil {
 		return err
 	}
 	data, err := json.Marshal(w)
 	if err != nil {
-		return errs.New(errs.Internal, "cannot write who this member is: %w", err)
+		return errs.New(errs.Internal, "cannot write this server's identity: %w", err)
 	}
 	if err := pki.WriteFile(i.file(), append(data, '\n')); err != nil {
 		return err
 	}
 	i.who = &w
-	return i.begun()
+	return i.clearBootstrapMark()
 }

@@ -35,7 +35,7 @@ func TestUnfinishedStart(t *testing.T) {
 				}
 			}
 			if test.mark {
-				if err := id.begin(); err != nil {
+				if err := id.markBootstrap(); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -43,7 +43,7 @@ func TestUnfinishedStart(t *testing.T) {
 				if err := os.WriteFile(id.file(), []byte(`{"cluster":"c","name":"a"}`), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if id, err = openIdentity(dir); err != nil || id.who == nil || id.beginning() {
+				if id, err = openIdentity(dir); err != nil || id.who == nil || id.bootstrapping() {
 					t.Fatalf("settled: %+v, %v", id, err)
 				}
 				if err := os.Remove(id.file()); err != nil {

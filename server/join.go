@@ -17,7 +17,7 @@ import (
 // joinTimeout bounds the whole join.
 const joinTimeout = 60 * time.Second
 
-// joinCluster trades a join token for a certificate and settles the identity.
+// joinCluster exchanges a join token for a certificate and saves the membership.
 func joinCluster(ctx context.Context, c Config, id *identity, self *provisionrv1.Member) error {
 	token, err := ca.ParseServerToken(c.JoinToken)
 	if err != nil {
@@ -38,5 +38,5 @@ func joinCluster(ctx context.Context, c Config, id *identity, self *provisionrv1
 		return errs.New(errs.KindOf(err), "cannot join the cluster through %s: %w", c.JoinAddress, err).
 			WithHint("make a new token with `provisionr cluster join-token` and check that the address is a member's API port")
 	}
-	return id.settle(who{Cluster: answer.ClusterId, Name: c.Name}, answer.Certificate, answer.Roots)
+	return id.saveMembership(memberID{Cluster: answer.ClusterId, Name: c.Name}, answer.Certificate, answer.Roots)
 }

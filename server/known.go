@@ -18,24 +18,24 @@ import (
 // until there is a leader, and members must recognize each other to elect one.
 const knownFile = "servers"
 
-// recall returns what remember wrote, or nil where there is nothing that can be read.
-func (i *identity) recall() (*state.Snapshot, error) {
+// loadServers returns the saved server list, or nil if there is none.
+func (i *identity) loadServers() (*state.Snapshot, error) {
 	data, err := os.ReadFile(filepath.Join(i.dir, knownFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read which servers this member knows: %w", err)
+		return nil, errs.New(errs.Internal, "cannot read the saved server list: %w", err)
 	}
 	known := state.New()
 	if err := known.Restore(bytes.NewReader(data)); err != nil {
-		return nil, errs.New(errs.Internal, "cannot read which servers this member knows: %w", err)
+		return nil, errs.New(errs.Internal, "cannot read the saved server list: %w", err)
 	}
 	return known.Read(), nil
 }
 
-// remember keeps the servers of a snapshot for the next start, if they are others than before.
-func (i *identity) remember(s *state.Snapshot) error {
+// saveServers saves the servers of a snapshot for the next start, if they have changed.
+func (i *identity) saveServers(s *state.Snapshot) error {
 	known := state.New()
 	tx := known.Begin()
 	for m := range s.Members() {
@@ -67,9 +67,9 @@ func (s *Server) known() *state.Snapshot {
 	return s.remembered
 }
 
-// late reports whether to accept a server whose certificate is outside its validity period. Its name and key must match a known member;
-// until this member has a server list, any server certified by the cluster is accepted.
-func (s *Server) late(id pki.ID, cert *x509.Certificate) bool {
+// acceptsExpired reports whether to accept a server whose certificate is outside its validity period. Its name and key must match a
+// known member; until this member has a server list, any server certified by the cluster is accepted.
+func (s *Server) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
 	known := s.known()
 	if known == nil {
 		return true
@@ -84,7 +84,7 @@ func (s *Server) removed(cert *x509.Certificate) bool {
 	return known != nil && known.Revocation(state.RevokedKey(pki.CertFingerprint(cert))) != nil
 }
 
-// admits refuses calls from non-members. A certificate that is not revoked may be that of a member that this one has not heard of.
+// admits rejects calls from non-members. Only a revoked certificate is denied for good: another may belong to a new member.
 func (s *Server) admits(cert *x509.Certificate) error {
 	id, err := pki.FromCert(cert)
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *Server) admits(cert *x509.Certificate) error {
 	if s.removed(cert) {
 		return errs.New(errs.Denied, "server %s was removed from the cluster", id.Name)
 	}
-	// Before this member has the state, every one that the cluster certified may be one.
+	// Without any state, accept every server that the cluster certified.
 	if snapshot := s.store.Read(); snapshot.Cluster() != nil && snapshot.Member(id.Name) == nil {
 		return errs.New(errs.Unavailable, "server %q is not a member as far as this server knows", id.Name)
 	}
@@ -110,8 +110,8 @@ func (s *Server) keepKnown(ctx context.Context) error {
 	for {
 		changed := s.store.Watch(state.TableMembers, state.TableRevocations)
 		snapshot := s.store.Read()
-		if err := errors.Join(s.id.remember(snapshot), s.updateMoves(snapshot)); err != nil {
-			s.config.Logger.Warn("cannot remember the other servers for the next start", "err", err)
+		if err := errors.Join(s.id.saveServers(snapshot), s.updateMoves(snapshot)); err != nil {
+			s.config.Logger.Warn("cannot save the server list for the next start", "err", err)
 		}
 		s.listener.Sever()
 		select {

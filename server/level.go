@@ -20,7 +20,7 @@ type leveller struct {
 	log    *slog.Logger
 }
 
-// levelRaft is what a leveller needs of consensus.
+// levelRaft is the part of consensus that leveller uses.
 type levelRaft interface {
 	LeaderLoop(ctx context.Context, f func(context.Context) error) error
 	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error)
@@ -32,7 +32,7 @@ func (l *leveller) run(ctx context.Context) error {
 		for {
 			changed := l.store.Watch(state.TableMembers, state.TableCluster)
 			var again <-chan time.Time
-			if level := common(l.store.Read()); level > 0 {
+			if level := nextLevel(l.store.Read()); level > 0 {
 				_, err := l.raft.Do(ctx, l.caller, rand.Text(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{
 					SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level},
 				}})
@@ -51,8 +51,8 @@ func (l *leveller) run(ctx context.Context) error {
 	})
 }
 
-// common returns the highest level that all members understand where it is above the cluster's, else 0.
-func common(s *state.Snapshot) uint32 {
+// nextLevel returns the highest level that all members support, or 0 if the cluster has reached it.
+func nextLevel(s *state.Snapshot) uint32 {
 	if s.Cluster() == nil {
 		return 0
 	}

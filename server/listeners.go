@@ -31,7 +31,7 @@ func merge(all []net.Listener) *merged {
 	return m
 }
 
-// add takes a further listener, which is closed with the others.
+// add adds a listener, which is closed with the others.
 func (m *merged) add(l net.Listener) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

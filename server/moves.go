@@ -38,7 +38,7 @@ func (i *identity) readMoves() (all moves, err error) {
 		err = json.Unmarshal(data, &all)
 	}
 	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot read where the other servers are: %w", err).WithHint("run it again: provisionr server moved")
+		return nil, errs.New(errs.Internal, "cannot read the new addresses of the other servers: %w", err).WithHint("run it again: provisionr server moved")
 	}
 	return all, nil
 }
@@ -69,8 +69,8 @@ func (s *Server) updateMoves(current *state.Snapshot) error {
 	return s.id.writeMoves(after)
 }
 
-// located returns where a member is that had an address.
-func (s *Server) located(member, address string) string {
+// redirect applies a member's move, if any, to its recorded address.
+func (s *Server) redirect(member, address string) string {
 	if m, ok := (*s.moves.Load())[member]; ok && m.From == address {
 		return m.To
 	}
@@ -83,10 +83,10 @@ func (s *Server) addressOf(member string) string {
 	if known := s.known(); address == "" && known != nil {
 		address = known.Member(member).GetRaftAddress()
 	}
-	return s.located(member, address)
+	return s.redirect(member, address)
 }
 
-// Moved tells the member where others are now: host or host:port by name. Nothing is lost by it: the log stays as it is.
+// Moved saves the new addresses of other members, as host or host:port by name. It does not change the log.
 func (o *Offline) Moved(hosts map[string]string) error {
 	members, all := o.disk.State().Read(), moves{}
 	for name, host := range hosts {
@@ -97,7 +97,7 @@ func (o *Offline) Moved(hosts map[string]string) error {
 		if _, _, err := net.SplitHostPort(host); err != nil {
 			_, port, err := net.SplitHostPort(m.GetRaftAddress())
 			if err != nil {
-				return errs.New(errs.Invalid, "%s: which port?", name).WithHint("give HOST:PORT")
+				return errs.New(errs.Invalid, "the port of %s is unknown", name).WithHint("give HOST:PORT")
 			}
 			host = net.JoinHostPort(host, port)
 		}

@@ -35,7 +35,7 @@ func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error
 		Inner: inner,
 		TLS: func() (*tls.Config, error) {
 			return pki.ServerTLS(pki.ServerConfig{
-				Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(), Clients: []pki.Kind{pki.Server}, Late: s.late,
+				Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(), Clients: []pki.Kind{pki.Server}, Late: s.acceptsExpired,
 				Protocols: []string{member.ProtocolRaft, member.ProtocolGRPC},
 			})
 		},
@@ -48,7 +48,7 @@ func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error
 	s.conns, err = member.NewConns(member.ConnsConfig{
 		TLS: func(name, protocol string) (*tls.Config, error) {
 			return pki.ClientTLS(pki.ClientConfig{
-				Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(), Name: name, Late: s.late,
+				Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(), Name: name, Late: s.acceptsExpired,
 				Protocols: []string{protocol}, Sessions: tls.NewLRUClientSessionCache(16),
 			})
 		},
@@ -79,7 +79,7 @@ func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error
 }
 
 func (s *Server) dialRaft(ctx context.Context, member, address string) (net.Conn, error) {
-	return s.conns.DialRaft(ctx, member, s.located(member, address))
+	return s.conns.DialRaft(ctx, member, s.redirect(member, address))
 }
 
 func (s *Server) makeHub() (err error) {

@@ -47,7 +47,7 @@ func (s *Server) newObservedAPI(m *metrics.Metrics, c api.Config) (*api.API, err
 	return api.New(c)
 }
 
-func (r *resolution) stats() (all []dnsserver.Stats) {
+func (r *dnsService) stats() (all []dnsserver.Stats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range r.listeners {

@@ -23,20 +23,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Offline is a member that does not run, for the person who repairs its cluster on the member's host.
+// Offline is a stopped member whose data directory is open for repair.
 type Offline struct {
 	// Name of the member, and id of its cluster.
 	Name, Cluster string
 
 	id   *identity
 	disk *consensus.Disk
-	// release gives the data directory back.
+	// release unlocks the data directory.
 	release func()
 }
 
-// OpenOffline takes the data directory of a member, which must not run, and reads all that it holds.
+// OpenOffline locks and loads the data directory of a stopped member.
 func OpenOffline(dir string, logger *slog.Logger) (*Offline, error) {
-	if err := isIdentity(filepath.Join(dir, "identity")); err != nil {
+	if err := checkIdentity(filepath.Join(dir, "identity")); err != nil {
 		return nil, err
 	}
 	unlock, err := lock(dir)
@@ -55,16 +55,16 @@ func OpenOffline(dir string, logger *slog.Logger) (*Offline, error) {
 	return o, nil
 }
 
-// isIdentity refuses a folder that is not a member's identity.
-func isIdentity(dir string) error {
+// checkIdentity fails unless dir holds a member's identity.
+func checkIdentity(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, "member.json")); err != nil {
 		return errs.New(errs.NotFound, "cannot find a server that belongs to a cluster: %w", err).
-			WithHint("name its data directory with --data; a server belongs to a cluster once it has begun or joined one")
+			WithHint("name its data directory with --data; a server belongs to a cluster once it has created or joined one")
 	}
 	return nil
 }
 
-// Close gives the data directory back.
+// Close unlocks the data directory.
 func (o *Offline) Close() error {
 	err := o.disk.Close()
 	o.release()
@@ -89,7 +89,7 @@ func othersOf(s *state.Snapshot, self string) []string {
 	return names
 }
 
-// Running are the other members that answer at the address that they had.
+// Running returns the other members that answer at their recorded address.
 func (o *Offline) Running(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
@@ -130,30 +130,30 @@ func (o *Offline) Running(ctx context.Context) ([]string, error) {
 
 // GoAlone makes this member the cluster's only one, using its local state. The others are removed.
 func (o *Offline) GoAlone() error {
-	return o.found(o.disk.State(), fmt.Sprintf("server %s goes on alone; removed: %s", o.Name, strings.Join(o.Others(), ", ")))
+	return o.recreate(o.disk.State(), fmt.Sprintf("server %s goes on alone; removed: %s", o.Name, strings.Join(o.Others(), ", ")))
 }
 
-// found has the member go on alone from a state.
-func (o *Offline) found(from *state.Store, message string) error {
+// recreate starts a new log from a state, with this member as the only server.
+func (o *Offline) recreate(from *state.Store, message string) error {
 	self := from.Read().Member(o.Name)
 	if self == nil {
-		return errs.New(errs.Conflict, "%s is no member of the cluster in these data", o.Name)
+		return errs.New(errs.Conflict, "%s is not a member of the cluster in this data", o.Name)
 	}
 	founded, err := o.disk.Found(self, from, &provisionrv1.Event{Reason: "ClusterRecovered", Message: message, Warning: true})
 	if err != nil {
 		return err
 	}
-	return errors.Join(o.id.remember(founded), o.id.stay())
+	return errors.Join(o.id.saveServers(founded), o.id.clearRemoved())
 }
 
-// Restore begins a cluster in a data directory that holds none, with a snapshot and the identity of one of the servers that were
-// members when it was saved, which alone can open its secrets. It returns the name of that server, as which the new one runs.
+// Restore recreates a cluster from a snapshot, in a data directory that has none. To decrypt the secrets it needs the identity of a
+// server that was a member at the time. It returns that server's name, under which the new one must run.
 func Restore(dir, identityDir string, snapshot io.Reader, logger *slog.Logger) (name string, err error) {
 	saved := state.New()
 	if err := saved.Restore(snapshot); err != nil {
 		return "", errs.New(errs.Invalid, "cannot restore: %w", err).WithHint("the file must be one that `provisionr cluster snapshot save` wrote")
 	}
-	if err := isIdentity(identityDir); err != nil {
+	if err := checkIdentity(identityDir); err != nil {
 		return "", err
 	}
 	who, err := openIdentity(identityDir)
@@ -178,7 +178,7 @@ func Restore(dir, identityDir string, snapshot io.Reader, logger *slog.Logger) (
 	}
 	message := fmt.Sprintf("server %s recreated the cluster from a snapshot of entry %d; removed: %s", o.Name,
 		saved.Read().Version().GetIndex(), strings.Join(othersOf(saved.Read(), o.Name), ", "))
-	err = o.found(saved, message)
+	err = o.recreate(saved, message)
 	return o.Name, errors.Join(err, o.Close())
 }
 
@@ -202,8 +202,7 @@ func checkCanDecrypt(id *identity, saved *state.Snapshot) error {
 // identityFiles are the files that make up a member's identity.
 var identityFiles = []string{"key.pem", "cert.pem", "roots.pem", "sealing.key", "member.json"}
 
-// copyIdentity makes a data directory that of the member whose identity is given; it must not hold a cluster. Undo removes what is
-// made there from then on.
+// copyIdentity copies an identity into a data directory that has no cluster. Undo removes the copy and any log created since.
 func copyIdentity(from, dir string) (undo func() error, err error) {
 	to, log := filepath.Join(dir, "identity"), filepath.Join(dir, "raft")
 	if _, err := os.Stat(log); err == nil {
@@ -220,7 +219,7 @@ func copyIdentity(from, dir string) (undo func() error, err error) {
 	if err := os.MkdirAll(to, 0o700); err != nil {
 		return nil, errs.New(errs.Internal, "cannot make the identity directory: %w", err)
 	}
-	// member.json, the last, makes the directory that of a member.
+	// member.json comes last, because it marks the identity as complete.
 	for _, file := range identityFiles {
 		data, err := os.ReadFile(filepath.Join(from, file))
 		if err == nil {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/rand"
 	"log/slog"
 	"sync"
 	"time"
@@ -11,42 +10,39 @@ import (
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// rebuildAfter is how long to wait before a provider that could not be made is tried again: a person may have installed what
-// it needs.
+// rebuildAfter is the pause before a provider that could not be created is tried again. Its prerequisites may be installed by then.
 const rebuildAfter = 30 * time.Second
 
-// keeper keeps the providers that run on this member as the Provider objects say: those of clouds on every member, for each
-// may come to lead; those bound to a host on their owner alone. It follows the objects while the member runs.
+// keeper starts and stops this member's providers as the Provider objects change. Cloud providers run on every member, because any may
+// become the leader. Host-bound providers run only on their owner.
 //
 // One goroutine calls sync at a time. The registry may be read at any time.
 type keeper struct {
 	self     string
 	store    *state.Store
 	registry *provider.Registry
-	// build makes the provider of an object.
-	build func(*provisionrv1.Provider) (provider.Provider, error)
-	// say reports to the cluster that a provider cannot be made. It is best effort.
-	say func(ctx context.Context, p *provisionrv1.Provider, err error)
-	log *slog.Logger
+	build    func(*provisionrv1.Provider) (provider.Provider, error)
+	// report records an event about a provider that cannot be created. It is best effort.
+	report func(ctx context.Context, p *provisionrv1.Provider, err error)
+	log    *slog.Logger
 
 	kept map[string]*kept
 }
 
-// kept is a provider that runs here.
+// kept is a provider that runs on this member.
 type kept struct {
 	spec *provisionrv1.ProviderSpec
 	// stop ends the provider's background work and waits for it.
 	stop func()
-	// err says why it could not be made.
+	// err is why it could not be created.
 	err error
 }
 
-// runner is a provider that works beside its calls.
+// runner is a provider with background work.
 type runner interface {
 	Run(ctx context.Context) error
 }
@@ -98,7 +94,7 @@ func (k *keeper) sync(ctx context.Context, s *state.Snapshot) (complete bool) {
 	return complete
 }
 
-// replace stops the provider that ran for the object before it makes another: two would share a host.
+// replace stops the old provider before it creates the new one, because two must not share a host.
 func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider, b builder) {
 	name := p.GetMetadata().GetName()
 	old := k.kept[name]
@@ -115,14 +111,14 @@ func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider, b builde
 		k.kept[name] = &kept{spec: p.GetSpec(), stop: func() {}, err: err}
 		k.registry.Set(name, broken{err, caps})
 		if old == nil || old.err == nil || old.err.Error() != err.Error() {
-			k.log.Error("cannot make provider", "provider", name, "kind", spec.ProviderKind(p), "err", err)
-			k.say(ctx, p, err)
+			k.log.Error("cannot start provider", "provider", name, "kind", spec.ProviderKind(p), "err", err)
+			k.report(ctx, p, err)
 		}
 		return
 	}
 	k.kept[name] = &kept{spec: p.GetSpec(), stop: k.start(ctx, name, made)}
 	k.registry.Set(name, made)
-	k.log.Info("provider runs", "provider", name, "kind", spec.ProviderKind(p))
+	k.log.Info("provider started", "provider", name, "kind", spec.ProviderKind(p))
 }
 
 // start starts a provider's background work.
@@ -152,21 +148,16 @@ func (k *keeper) stopAll() {
 	k.kept = nil
 }
 
-// sayTimeout bounds the wait for the cluster to take an event.
-const sayTimeout = 10 * time.Second
-
-// sayBroken records an event about a provider that this member cannot make: one member speaks for all.
-func (s *Server) sayBroken(ctx context.Context, p *provisionrv1.Provider, err error) {
+// reportBroken records an event about a provider that cannot be created. Only its owner does so, or the leader if it has none.
+func (s *Server) reportBroken(ctx context.Context, p *provisionrv1.Provider, err error) {
 	if owner := spec.Owner(p); owner != s.config.Name && (owner != "" || !s.node.IsLeader()) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, sayTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	_, failed := s.node.Do(ctx, s.caller(), rand.Text(), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
-		RecordEvent: &raftlogv1.RecordEvent{Event: &provisionrv1.Event{
-			Reason: "ProviderFailed", Warning: true, Message: "provider " + p.GetMetadata().GetName() + " on member " + s.config.Name + ": " + err.Error(),
-		}},
-	}})
+	failed := s.commit(ctx, eventCommand(&provisionrv1.Event{
+		Reason: "ProviderFailed", Warning: true, Message: "provider " + p.GetMetadata().GetName() + " on member " + s.config.Name + ": " + err.Error(),
+	}))
 	if failed != nil && ctx.Err() == nil {
 		s.config.Logger.Warn("cannot record an event", "err", failed)
 	}

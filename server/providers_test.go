@@ -72,7 +72,7 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 				}
 				return built{seed: p.GetSpec().GetSim().GetSeed(), log: log}, nil
 			},
-			say: func(_ context.Context, p *provisionrv1.Provider, err error) {
+			report: func(_ context.Context, p *provisionrv1.Provider, err error) {
 				said.add(p.GetMetadata().GetName() + ": " + err.Error())
 			},
 		}

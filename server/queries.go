@@ -14,8 +14,8 @@ type queryHistory struct {
 	minutes [60]uint64
 }
 
-// follow samples a counter until ctx ends.
-func (h *queryHistory) follow(ctx context.Context, total func() uint64) error {
+// sample reads a counter periodically until ctx ends.
+func (h *queryHistory) sample(ctx context.Context, total func() uint64) error {
 	const samplesPerMinute = 12
 	ticker := time.NewTicker(time.Minute / samplesPerMinute)
 	defer ticker.Stop()
@@ -50,11 +50,9 @@ func (h *queryHistory) perMinute() []uint64 {
 }
 
 // queries returns the number of queries that the open listeners have received.
-func (r *resolution) queries() (total uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, l := range r.listeners {
-		total += l.Stats().Queries
+func (r *dnsService) queries() (total uint64) {
+	for _, stats := range r.stats() {
+		total += stats.Queries
 	}
 	return total
 }

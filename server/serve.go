@@ -31,7 +31,7 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
-// serve starts everything that callers, agents and resolvers see and, when the member serves, the control loop.
+// serve starts the API, the agent port and DNS, and then the control loops once the member has caught up.
 func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...netip.Addr) error {
 	hosts := s.config.hosts(gateways...)
 	var err error
@@ -62,7 +62,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	group.Go(func() error { return renewer.Run(ctx) })
 	group.Go(func() error { return s.keepKnown(ctx) })
 	group.Go(func() error {
-		if err := s.keepRecord(ctx); err != nil || ctx.Err() != nil {
+		if err := s.catchUpAndRegister(ctx); err != nil || ctx.Err() != nil {
 			return err
 		}
 		// Renew first, so that clients get a valid certificate even after a long downtime.
@@ -166,7 +166,7 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	group.Go(func() error { return key.run(ctx) })
 	group.Go(func() error { return s.node.LeaderLoop(ctx, s.zoneKeys.Keep) })
 	group.Go(func() error {
-		return s.node.LeaderLoop(ctx, func(ctx context.Context) error { return s.ca.KeepSSH(ctx, s.authorities, s.commit) })
+		return s.node.LeaderLoop(ctx, func(ctx context.Context) error { return s.ca.KeepSSH(ctx, s.watchAuthorities, s.commit) })
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, s.keepAuthorities) })
 	for _, text := range s.config.Notify {
@@ -178,11 +178,7 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	}
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: func(ctx context.Context, command *raftlogv1.Command) error {
-			_, err := s.node.Do(ctx, s.caller(), "", command)
-			return err
-		},
-		Notify: s.notifyAll,
+		Commit: s.commit, Notify: s.notifyAll,
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
 	if s.tracer != nil {
@@ -221,15 +217,22 @@ func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	}
 }
 
-// authorities is closed when authorities or the cluster change.
-func (s *Server) authorities() <-chan struct{} {
+// watchAuthorities returns a channel that is closed when the authorities or the cluster change.
+func (s *Server) watchAuthorities() <-chan struct{} {
 	return s.store.Watch(state.TableAuthorities, state.TableCluster)
 }
 
-// commit has a command of this member's own applied.
+// commit applies a command with this member as the caller.
 func (s *Server) commit(ctx context.Context, command *raftlogv1.Command) error {
 	_, err := s.node.Do(ctx, s.caller(), "", command)
 	return err
+}
+
+// reportTimeout bounds the commit of an event or of this member's record.
+const reportTimeout = 10 * time.Second
+
+func eventCommand(e *provisionrv1.Event) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}}
 }
 
 func (s *Server) memberNames() []string {
@@ -240,8 +243,8 @@ func (s *Server) memberNames() []string {
 	return names
 }
 
-// keepRecord brings this member's record up to date, once, as soon as the cluster takes it.
-func (s *Server) keepRecord(ctx context.Context) error {
+// catchUpAndRegister waits for the state to catch up, and updates this member's record.
+func (s *Server) catchUpAndRegister(ctx context.Context) error {
 	for ctx.Err() == nil {
 		err := s.node.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 		if err == nil {
@@ -275,8 +278,5 @@ func (s *Server) putRecord(ctx context.Context) error {
 	if sameMember(present, wanted) {
 		return nil
 	}
-	_, err := s.node.Do(ctx, s.caller(), "", &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{
-		PutMember: &raftlogv1.PutMember{Member: wanted},
-	}})
-	return err
+	return s.commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: wanted}}})
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -43,21 +44,20 @@ type Server struct {
 	ca     *ca.CA
 	// zoneKeys are the DNSSEC and TSIG keys of zones.
 	zoneKeys *zonekeys.Keeper
-	// names answers DNS.
-	names   *resolution
-	queries queryHistory
-	conns   *member.Conns
+	names    *dnsService
+	queries  queryHistory
+	conns    *member.Conns
 	// listener accepts the other members.
 	listener *member.Listener
 	node     *consensus.Node
 	hub      *session.Hub
 	fleet    *fleet.Fleet
 	local    *local.Provider
-	// providers are those that run here; directory finds all.
+	// providers run on this member; directory also finds those of other members.
 	providers provider.Registry
 	directory *remote.Directory
 	agents    *boot.Agents
-	// actor changes things for runs of workflows.
+	// actor makes changes on behalf of workflow runs.
 	actor *api.Actor
 	trail *audit.Trail
 	// tracer is nil unless traces are configured.
@@ -68,15 +68,15 @@ type Server struct {
 	targets []notify.Target
 	// apiPort and agentPort are the listeners, which get the gateways of networks that appear later.
 	apiPort, agentPort *merged
-	// remembered are the servers that this member knew before it started; nil where it knew none.
+	// remembered is the server list saved before this start, or nil.
 	remembered *state.Snapshot
 	moves      atomic.Pointer[moves]
-	// begun is the cluster's id before the member belongs to it.
-	begun string
-	// current says that the state has caught up with the cluster since the start; then caughtUp is closed.
+	// newCluster is the cluster's id during a bootstrap.
+	newCluster string
+	// current is set, and caughtUp closed, once the state has caught up with the cluster after the start.
 	current  atomic.Bool
 	caughtUp chan struct{}
-	// fatal gets the reason why the member cannot go on.
+	// fatal receives the error that stops the member.
 	fatal chan error
 }
 
@@ -118,7 +118,7 @@ func open(c Config) (s *Server, release func(), err error) {
 	}
 	if id.who == nil && !c.Bootstrap && c.JoinToken == "" {
 		return nil, nil, errs.New(errs.Invalid, "cannot start: %s belongs to no cluster", c.DataDir).
-			WithHint("begin one with --bootstrap, or join one with --join TOKEN --join-address HOST:PORT")
+			WithHint("create one with --bootstrap, or join one with --join TOKEN --join-address HOST:PORT")
 	}
 	if id.who == nil && c.Bootstrap && c.NonVoting {
 		return nil, nil, errs.New(errs.Invalid, "cannot create a cluster with a non-voting server").WithHint("omit --non-voting on the first server")
@@ -130,8 +130,8 @@ func open(c Config) (s *Server, release func(), err error) {
 			return nil, nil, err
 		}
 	}
-	if s.remembered, err = id.recall(); err != nil {
-		c.Logger.Warn("this member knows the other servers by their certificates alone", "err", err)
+	if s.remembered, err = id.loadServers(); err != nil {
+		c.Logger.Warn("the server list is unreadable; identifying servers by their certificates only", "err", err)
 	}
 	moved, err := id.readMoves()
 	if err != nil {
@@ -156,7 +156,7 @@ func (s *Server) run(ctx context.Context) error {
 	return nil
 }
 
-// runParts starts the parts, each after what it needs, and ends with the first that fails.
+// runParts starts the components in dependency order, and returns when the first one fails.
 func (s *Server) runParts(asked context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(asked))
 	// Until there is a node that may lead, a stop request takes effect immediately.
@@ -167,7 +167,7 @@ func (s *Server) runParts(asked context.Context) error {
 	if err := s.startTracing(); err != nil {
 		return err
 	}
-	begin, err := s.belong(ctx)
+	begin, err := s.ensureMembership(ctx)
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (s *Server) runParts(asked context.Context) error {
 		})()
 	}
 	group.Go(func() error { return s.followMembership(ctx) })
-	gateways, err := s.hostNetwork(ctx, group)
+	gateways, err := s.startProviders(ctx, group)
 	if err != nil {
 		return err
 	}
@@ -207,10 +207,10 @@ func (s *Server) runParts(asked context.Context) error {
 	return group.Wait()
 }
 
-// close ends what run started: first all that uses the node, then the node.
+// close stops the users of the Raft node, and then the node.
 func (s *Server) close(cancel context.CancelFunc, group *errgroup.Group) {
 	cancel()
-	// Its error, if any, is what run returns already.
+	// runParts has already returned this error.
 	_ = group.Wait()
 	if s.node != nil {
 		if err := s.node.Close(); err != nil {
@@ -228,24 +228,22 @@ func (s *Server) close(cancel context.CancelFunc, group *errgroup.Group) {
 	}
 }
 
-// cluster is the cluster's id.
+// cluster returns the cluster's id.
 func (s *Server) cluster() string {
 	if s.id.who != nil {
 		return s.id.who.Cluster
 	}
-	return s.begun
+	return s.newCluster
 }
 
-// self is this member's record as it should be.
+// self returns this member's record according to its configuration.
 func (s *Server) self() *provisionrv1.Member {
 	c := &s.config
 	hosts := map[string]string{}
 	for network, gateway := range s.gateways(s.store.Read()) {
 		hosts[network] = gateway.String()
 	}
-	for network, host := range c.NetworkHosts {
-		hosts[network] = host
-	}
+	maps.Copy(hosts, c.NetworkHosts)
 	if c.Local != nil {
 		hosts[localName] = gatewayOf(c.Local.CIDR).String()
 	}
@@ -267,14 +265,12 @@ func (s *Server) self() *provisionrv1.Member {
 // certificateHosts are the names and addresses that clients may know this member by.
 func (s *Server) certificateHosts() []string {
 	hosts := []string{s.config.Advertise, "localhost", "127.0.0.1", "::1"}
-	for _, host := range s.self().NetworkHosts {
-		hosts = append(hosts, host)
-	}
+	hosts = slices.AppendSeq(hosts, maps.Values(s.self().NetworkHosts))
 	slices.Sort(hosts)
 	return slices.Compact(hosts)
 }
 
-// roots are whom this member trusts: the cluster's authorities or, before the state is there, those it last knew.
+// roots returns the trusted authorities: those in the state or, until that is current enough, those saved with the identity.
 func (s *Server) roots() []*x509.Certificate {
 	if roots := s.ca.Roots(); len(roots) > 0 && !s.authoritiesOutdated() {
 		return roots
@@ -298,7 +294,7 @@ func (s *Server) makeCA() (err error) {
 	return err
 }
 
-// die reports, once, why the member cannot go on.
+// die stops the member with an error. Only the first call counts.
 func (s *Server) die(err error) {
 	select {
 	case s.fatal <- err:
@@ -306,7 +302,7 @@ func (s *Server) die(err error) {
 	}
 }
 
-// LockFile is the file of the data directory that a running member has locked. It holds the id of its process.
+// LockFile, in the data directory, is locked by a running member and holds its process id.
 const LockFile = "lock"
 
 // lock keeps a second process out of the data directory.

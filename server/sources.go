@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// sources are those that are answered without limit: the networks of the machines, and the zones' secondaries.
+// sources are exempt from the DNS rate limit: the machines' networks and the zones' secondaries.
 type sources struct {
 	known atomic.Pointer[knownSources]
 }
@@ -44,7 +44,7 @@ func knownOf(s *state.Snapshot) *knownSources {
 	return known
 }
 
-func (k *sources) follow(ctx context.Context, store *state.Store) error {
+func (k *sources) watch(ctx context.Context, store *state.Store) error {
 	for {
 		changed := store.Watch(state.TableNetworks, state.TableZones)
 		k.known.Store(knownOf(store.Read()))

@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	// strayCheck is how often a member looks whether it hears of a leader.
+	// strayCheck is how often a member checks that it has a leader.
 	strayCheck = time.Second
-	// strayTimeout bounds one question to the other members.
+	// strayTimeout bounds one round of calls to the other members.
 	strayTimeout = 3 * time.Second
 )
 
@@ -35,12 +35,12 @@ var errRemoved = errors.New("this server was removed from the cluster")
 // removedMark is the file of DATA/identity that keeps a removed server from starting again.
 const removedMark = "removed"
 
-func (i *identity) leave() error { return pki.WriteFile(filepath.Join(i.dir, removedMark), nil) }
+func (i *identity) markRemoved() error { return pki.WriteFile(filepath.Join(i.dir, removedMark), nil) }
 
-// stay forgets that the server was removed: the cluster that did so is gone.
-func (i *identity) stay() error {
+// clearRemoved lets a removed server start again, after it has recreated the cluster.
+func (i *identity) clearRemoved() error {
 	if err := os.Remove(filepath.Join(i.dir, removedMark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errs.New(errs.Internal, "cannot have the server start again: %w", err)
+		return errs.New(errs.Internal, "cannot clear the server's removal mark: %w", err)
 	}
 	return nil
 }
@@ -58,15 +58,15 @@ func (s *Server) followMembership(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		alone := s.node.Leader() == ""
-		// Its vote is taken after its record: until then this member may be needed for that.
+		// The vote is removed after the record, and that change may still need this member's vote.
 		removed := s.current.Load() && s.store.Read().Member(s.config.Name) == nil && (alone || !slices.Contains(s.node.Servers(), s.config.Name))
 		if !removed && alone {
 			removed = s.askOthers(ctx)
 		}
 		if removed && ctx.Err() == nil {
 			s.config.Logger.Warn("this server was removed from the cluster and stops", "member", s.config.Name)
-			s.config.Progress("this server was removed from the cluster: it stops. To have it join again, remove " + s.config.DataDir + " first")
-			return errors.Join(errRemoved, s.id.leave())
+			s.config.Progress("this server was removed from the cluster: it stops. To rejoin, remove " + s.config.DataDir + " first")
+			return errors.Join(errRemoved, s.id.markRemoved())
 		}
 		select {
 		case <-ctx.Done():
@@ -85,7 +85,7 @@ func (s *Server) askOthers(ctx context.Context) (removed bool) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
-	self := s.moved(known.Member(s.config.Name))
+	self := s.movedRecord(known.Member(s.config.Name))
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	member := false
@@ -127,8 +127,8 @@ func (s *Server) announce(ctx context.Context, to string, self *provisionrv1.Mem
 	return errs.FromRPC(err)
 }
 
-// moved returns the record of this member with its present addresses where they are others than those in the record, else nil.
-func (s *Server) moved(record *provisionrv1.Member) *provisionrv1.Member {
+// movedRecord returns this member's record with its new addresses, or nil if it has not moved.
+func (s *Server) movedRecord(record *provisionrv1.Member) *provisionrv1.Member {
 	now := s.self()
 	if record == nil || record.GetRaftAddress() == now.GetRaftAddress() {
 		return nil

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -94,9 +93,7 @@ func (s *Server) raise(ctx context.Context, w warning) {
 		}
 	}
 	s.config.Logger.Warn("the cluster needs attention", "reason", w.reason, "message", w.message)
-	err := s.commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: w.reason, Message: w.message, Warning: true},
-	}}})
+	err := s.commit(ctx, eventCommand(&provisionrv1.Event{Reason: w.reason, Message: w.message, Warning: true}))
 	if err == nil {
 		err = s.notifyAll(ctx, w.reason, w.message)
 	}
