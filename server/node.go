@@ -49,7 +49,7 @@ func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error
 		TLS: func(name, protocol string) (*tls.Config, error) {
 			return pki.ClientTLS(pki.ClientConfig{
 				Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(), Name: name, Late: s.acceptsExpired,
-				Protocols: []string{protocol}, Sessions: tls.NewLRUClientSessionCache(16),
+				Protocols: []string{protocol},
 			})
 		},
 		Address: s.addressOf, Dial: s.config.Simulation.Dial,

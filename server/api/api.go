@@ -188,10 +188,7 @@ func New(c Config) (*API, error) {
 	}
 	c.setDefaults()
 	b := newBase(c)
-	chain, err := newChain(b)
-	if err != nil {
-		return nil, err
-	}
+	chain := newChain(b)
 	// gRPC clients call a server and the REST gateway calls the loopback. All share services and interceptors.
 	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream)}
 	a := &API{config: c, grpc: grpc.NewServer(options...)}

@@ -24,12 +24,8 @@ type chain struct {
 	logger   *slog.Logger
 }
 
-func newChain(b *base) (*chain, error) {
-	v, err := protovalidate.New()
-	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot make validator: %w", err)
-	}
-	return &chain{base: b, door: b.Door, validate: v, logger: b.Logger}, nil
+func newChain(b *base) *chain {
+	return &chain{base: b, door: b.Door, validate: protovalidate.GlobalValidator, logger: b.Logger}
 }
 
 func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
+	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -76,7 +77,7 @@ func errorPage(err error) *page {
 // views holds each view's template, combined with the shared ones, by file name.
 type views map[string]*template.Template
 
-func parseViews() (views, error) {
+var parseViews = sync.OnceValues(func() (views, error) {
 	shared, err := template.New("").Funcs(templateFuncs()).ParseFS(files, "templates/shared/*.html")
 	if err != nil {
 		return nil, err
@@ -96,7 +97,7 @@ func parseViews() (views, error) {
 		}
 	}
 	return all, nil
-}
+})
 
 // render sends a page. The frame is nil if nobody is signed in.
 func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *frame) {
