@@ -35,7 +35,9 @@ import (
 func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...netip.Addr) error {
 	hosts := s.config.hosts(gateways...)
 	var err error
-	s.fleet, err = fleet.New(fleet.Config{Self: s.config.Name, Local: s.hub, Conns: s.conns, Members: s.memberNames})
+	s.fleet, err = fleet.New(fleet.Config{
+		Self: s.config.Name, Local: s.hub, Conns: s.conns, Members: s.memberNames, Interval: s.config.Simulation.FleetInterval,
+	})
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/server/consensus"
@@ -21,6 +22,8 @@ type Simulation struct {
 	Cloud func(clusterID string) provider.Provider
 	// Raft adjusts the configuration of consensus.
 	Raft func(*consensus.Config)
+	// FleetInterval is how often members ask each other for their agents.
+	FleetInterval time.Duration
 }
 
 func (s *Simulation) setDefaults() {

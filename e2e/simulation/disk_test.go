@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -24,7 +25,7 @@ func (w *world) injectDiskFault(f diskFault) (repair func()) {
 }
 
 // sync is every fsync of the process.
-func (w *world) sync(fd uintptr) syscall.Errno {
+func (w *world) sync(fd uintptr) (errno syscall.Errno) {
 	if len(w.diskFaults) == 0 {
 		return 0
 	}
@@ -33,16 +34,15 @@ func (w *world) sync(fd uintptr) syscall.Errno {
 		return syscall.EBADF
 	}
 	for f := range w.diskFaults {
-		if name, inside := strings.CutPrefix(path+"/", *f.dir+"/"); inside {
+		if strings.HasPrefix(path+"/", *f.dir+"/") {
 			w.counts["fsyncs under fault"]++
-			errno := f.sync(filepath.Base(path))
-			if errno != 0 {
-				w.log.Info("fsync fails", "file", name)
-			}
-			return errno
+			errno = cmp.Or(errno, f.sync(filepath.Base(path)))
 		}
 	}
-	return 0
+	if errno != 0 {
+		w.log.Info("fsync fails", "file", strings.TrimPrefix(path, os.TempDir()))
+	}
+	return errno
 }
 
 func failingSync(random *rand.Rand) syscall.Errno {
@@ -76,4 +76,30 @@ func (m *member) crashInSync(_ string, random *rand.Rand) syscall.Errno {
 		m.kill()
 	}
 	return 0
+}
+
+// powerLoss crashes a server during an fsync of its Raft journal, and drops what that fsync should have made durable.
+func powerLoss(m *member, random *rand.Rand) func() {
+	const journal = "log.journal"
+	path := func() string { return filepath.Join(m.config.DataDir, "raft", journal) }
+	durable := map[*endpoint][]byte{}
+	return serverDisk(func(m *member, file string, random *rand.Rand) syscall.Errno {
+		process := m.process
+		if file != journal {
+			return 0
+		}
+		if durable[process] == nil || random.IntN(3) > 0 {
+			data, err := os.ReadFile(path())
+			m.check(err)
+			durable[process] = data
+			return 0
+		}
+		// Meanwhile a leader sends the entries to its followers.
+		if time.Sleep(upTo(random, 20*time.Millisecond)); !process.dead {
+			m.counts["power losses"]++
+			m.kill()
+			m.check(os.WriteFile(path(), durable[process], 0o600))
+		}
+		return 0
+	})(m, random)
 }

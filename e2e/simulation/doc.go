@@ -11,6 +11,6 @@
 // After each storm the cloud has exactly the machines that were asked for, all run the last acknowledged version, every server has
 // their names and no others, all workflow runs have ended, and the servers' states are equal byte for byte.
 //
-// The seed fixes the faults, the changes and their times within each storm. It does not fix the order of goroutines, Raft's timers or
-// generated IDs, so a failing seed may need -count to fail again. A failure therefore keeps the logs of all servers and agents.
+// Faults can hit any message, any call to the cloud and any fsync of a server or agent. The seed fixes the whole run, including the
+// order of goroutines: see docs/adr/0014-deterministic-simulation.md. A failure keeps the logs of all servers and agents.
 package simulation

@@ -44,6 +44,7 @@ var faults = []fault{
 	{"failing disk", serverDisk((*member).failSync)},
 	{"slow disk", serverDisk((*member).delaySync)},
 	{"crash in an fsync", serverDisk((*member).crashInSync)},
+	{"power loss in an fsync", powerLoss},
 	{"cloud errors", func(m *member, random *rand.Rand) func() {
 		// The cloud asks before and after it acts.
 		m.cloud.SetFault(func(op, _ string) error {

@@ -74,12 +74,20 @@ func (m *machine) interrupt(ctx context.Context, why string) error {
 	p, slot := m.pools[m.Request.GetPool()], m.Request.GetSlot()
 	m.log.Info("interrupted", "at", slot, "why", why)
 	m.counts["interruptions"]++
-	if p.interrupted[slot]++; len(p.interrupted) > p.budget {
-		m.violation("%v are interrupted at once; the budget is %d", p.interrupted, p.budget)
+	p.interrupted[m]++
+	down := map[string]bool{}
+	for other := range p.interrupted {
+		// A machine that the operator has scaled away is no longer part of the pool.
+		if !strings.HasPrefix(m.state().Machine(other.Request.GetMachineId()).GetStatus().GetReason(), "the pool was scaled") {
+			down[other.Request.GetSlot()] = true
+		}
+	}
+	if len(down) > p.budget {
+		m.violation("%v are interrupted at once; the budget is %d", down, p.budget)
 	}
 	sleep(ctx, interruption)
-	if p.interrupted[slot]--; p.interrupted[slot] == 0 {
-		delete(p.interrupted, slot)
+	if p.interrupted[m]--; p.interrupted[m] == 0 {
+		delete(p.interrupted, m)
 	}
 	return ctx.Err()
 }

@@ -40,8 +40,8 @@ spec:
 // pool is what the operator has asked for.
 type pool struct {
 	size, budget, version int
-	// interrupted counts the running interruptions by slot.
-	interrupted map[string]int
+	// interrupted counts the running interruptions of each machine.
+	interrupted map[*machine]int
 }
 
 // call repeats a request with one ID, at one server after another, until it is accepted or refused.

@@ -114,7 +114,7 @@ func (m *member) start() {
 		Dial:   func(ctx context.Context, _, address string) (net.Conn, error) { return process.dial(ctx, address) },
 		Zones:  func(set *zone.Set) { m.checkZones(m.zones, set); m.zones = set },
 		Cloud:  func(cluster string) provider.Provider { return lastingCloud{m.cloud.Provider(cluster)} },
-		Raft:   m.adjustRaft,
+		Raft:   m.adjustRaft, FleetInterval: raftTimeout,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.process, m.cancel, m.ended, m.zones, m.diskFailed = process, cancel, make(chan struct{}), nil, false

@@ -91,8 +91,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 		diskFaults: map[*diskFault]bool{},
 		net:        &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
 		pools: map[string]*pool{
-			busyPool:   {size: *poolSize, budget: max(2, *poolSize/10), interrupted: map[string]int{}},
-			steadyPool: {size: 3, budget: 1, interrupted: map[string]int{}},
+			busyPool:   {size: *poolSize, budget: max(2, *poolSize/10), interrupted: map[*machine]int{}},
+			steadyPool: {size: 3, budget: 1, interrupted: map[*machine]int{}},
 		},
 	}
 	w.check(err)

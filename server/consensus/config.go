@@ -56,8 +56,6 @@ type Config struct {
 	SnapshotInterval time.Duration
 	// MinFree is how many bytes of the disk are kept free: below it writes are refused. Default: 16 MiB.
 	MinFree int64
-	// DiskFault lets tests delay or fail each append to the log. Default: none.
-	DiskFault func() error
 }
 
 func (c *Config) check() error {

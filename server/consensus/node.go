@@ -57,7 +57,7 @@ func Open(c Config) (*Node, error) {
 		n.cancel()
 		return nil, err
 	}
-	n.storage, storage.logs.fault, storage.logs.closing = storage, c.DiskFault, n.ctx.Done()
+	n.storage, storage.logs.closing = storage, n.ctx.Done()
 	if err := n.start(); err != nil {
 		n.cancel()
 		return nil, errors.Join(err, storage.Close())

@@ -199,7 +199,7 @@ type guardedLog struct {
 	*logStore
 	dir     string
 	minFree uint64
-	// fault is Config.DiskFault.
+	// fault lets tests fail an append.
 	fault func() error
 	// truncated is set from the deletion of the log's tail until the next append.
 	truncated atomic.Bool
