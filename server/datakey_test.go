@@ -244,7 +244,7 @@ func TestDataKey(t *testing.T) {
 			k.run()
 			k.after(time.Minute)
 			k.opens("a", "b", "c")
-			k.expect("DataKeyReplaced", "cut off")
+			k.expect("DataKeyReplaced", "interrupted")
 			if key := k.store.Read().SealedKey(); key.GetNewest() != key.GetOldest() {
 				k.t.Errorf("data keys %d to %d", key.GetOldest(), key.GetNewest())
 			}

@@ -343,7 +343,7 @@ func TestRestoreOlderThanMember(t *testing.T) {
 		t.Error("the third member has no record after the restore")
 	}
 	c.healthy("the first restore")
-	c.said("SnapshotRestored", "stay: c")
+	c.said("SnapshotRestored", "remain: c")
 	c.said("DataKeyWrapped", "for server c")
 	if testing.Short() {
 		return
