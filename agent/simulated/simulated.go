@@ -132,7 +132,9 @@ func write(h *host.Host, path, content string, mode os.FileMode) error {
 		return err
 	}
 	defer root.Close()
-	return root.WriteFile(strings.TrimPrefix(path, "/"), []byte(content), mode)
+	// With a new inode, whether readers notice the change does not depend on the kernel's clock, so simulations replay.
+	path = strings.TrimPrefix(path, "/")
+	return errors.Join(root.WriteFile(path+".new", []byte(content), mode), root.Rename(path+".new", path))
 }
 
 // none is a machine without programs and without systemd.
