@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -17,6 +19,9 @@ import (
 // knownFile, in DATA/identity, stores the known servers and revoked keys in snapshot format. After a start no other state is available
 // until there is a leader, and members must recognize each other to elect one.
 const knownFile = "servers"
+
+// leavingGrace is the longest that a removed server stays connected, and leavingCheck how often that is checked.
+const leavingGrace, leavingCheck = 10 * time.Second, 250 * time.Millisecond
 
 // loadServers returns the saved server list, or nil if there is none.
 func (i *identity) loadServers() (*state.Snapshot, error) {
@@ -78,10 +83,27 @@ func (s *Server) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
 	return m != nil && (m.GetKeyFingerprint() == "" || m.GetKeyFingerprint() == pki.CertFingerprint(cert))
 }
 
-// removed reports whether a certificate is that of a server that was removed.
-func (s *Server) removed(cert *x509.Certificate) bool {
+func (s *Server) revoked(cert *x509.Certificate) bool {
 	known := s.known()
 	return known != nil && known.Revocation(state.RevokedKey(pki.CertFingerprint(cert))) != nil
+}
+
+// removed reports whether a certificate is that of a server whose removal is complete.
+func (s *Server) removed(cert *x509.Certificate) bool { return s.revoked(cert) && !s.leaving(cert) }
+
+// leaving reports whether a server has just lost its record but is still in the Raft configuration. It must stay connected, because
+// it may be the one that completes the removal. Otherwise a cluster of two would never have a majority again.
+func (s *Server) leaving(cert *x509.Certificate) bool {
+	id, err := pki.FromCert(cert)
+	if err != nil || !s.current.Load() || !s.revoked(cert) || !slices.Contains(s.unrecordedServers(), id.Name) {
+		return false
+	}
+	since, _ := s.leavingSince.LoadOrStore(pki.CertFingerprint(cert), time.Now())
+	return time.Since(since.(time.Time)) < leavingGrace
+}
+
+func (s *Server) unrecordedServers() []string {
+	return slices.DeleteFunc(s.node.Servers(), func(name string) bool { return s.store.Read().Member(name) != nil })
 }
 
 // admits rejects calls from non-members. Only a revoked certificate is denied for good: another may belong to a new member.
@@ -94,7 +116,7 @@ func (s *Server) admits(cert *x509.Certificate) error {
 		return errs.New(errs.Denied, "server %s was removed from the cluster", id.Name)
 	}
 	// Without any state, accept every server that the cluster certified.
-	if snapshot := s.store.Read(); snapshot.Cluster() != nil && snapshot.Member(id.Name) == nil {
+	if snapshot := s.store.Read(); snapshot.Cluster() != nil && snapshot.Member(id.Name) == nil && !s.leaving(cert) {
 		return errs.New(errs.Unavailable, "server %q is not a member as far as this server knows", id.Name)
 	}
 	return nil
@@ -113,11 +135,16 @@ func (s *Server) keepKnown(ctx context.Context) error {
 		if err := errors.Join(s.id.saveServers(snapshot), s.updateMoves(snapshot)); err != nil {
 			s.config.Logger.Warn("cannot save the server list for the next start", "err", err)
 		}
+		var again <-chan time.Time
+		if len(s.unrecordedServers()) > 0 {
+			again = time.After(leavingCheck)
+		}
 		s.listener.Sever()
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-again:
 		}
 	}
 }

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"testing"
@@ -106,4 +108,29 @@ func TestRemovedServer(t *testing.T) {
 	remove("b")
 	closed(t, "the Raft stream of a server that is removed", stream)
 	c.ends(b)
+}
+
+// TestRemovalFromAPairKeepsTheMajority: the removal needs the leaving server after its record is deleted, to commit the change as the
+// leader or to forward it as the server that was called.
+func TestRemovalFromAPairKeepsTheMajority(t *testing.T) {
+	for name, leaving := range map[string]string{"the leader": "a", "the called server": "b"} {
+		t.Run(name, func(t *testing.T) {
+			c := newTrio(t)
+			a, b := c.join("a"), c.join("b")
+			c.lead("b") // Now it has its vote.
+			c.lead("a")
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if _, err := provisionrv1.NewClusterServiceClient(b.api).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: leaving}); err != nil {
+				t.Log("the response may be lost when the server is disconnected:", err)
+			}
+			remaining := map[string]*running{"a": b, "b": a}[leaving]
+			c.eventually("the other server leads alone", func() error {
+				if servers := remaining.node.Servers(); len(servers) != 1 || !remaining.node.IsLeader() {
+					return fmt.Errorf("the servers are %v, and %q leads", servers, remaining.node.Leader())
+				}
+				return nil
+			})
+		})
+	}
 }

@@ -71,6 +71,8 @@ type Server struct {
 	// remembered is the server list saved before this start, or nil.
 	remembered *state.Snapshot
 	moves      atomic.Pointer[moves]
+	// leavingSince maps the key fingerprint of a removed server to the start of its grace period.
+	leavingSince sync.Map
 	// newCluster is the cluster's id during a bootstrap.
 	newCluster string
 	// current is set, and caughtUp closed, once the state has caught up with the cluster after the start.
