@@ -92,7 +92,7 @@ func (n *Node) start() error {
 	n.reads, n.verifiedReads = make(readRounds), make(readRounds)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
-	r, err := raft.NewRaft(conf, raftFSM{c.FSM, &n.restores, &n.appliedBytes, &n.storage.logs.snapshotLevel}, n.storage.cache, n.storage.votes, n.storage.snapshots, n.transport)
+	r, err := raft.NewRaft(conf, raftFSM{c.FSM, &n.restores, &n.appliedBytes, &n.storage.logs.snapshotLevel}, n.storage.cache, n.storage.votes, n.storage.snapshots, heartbeatGate{n.transport, n})
 	if err != nil {
 		_ = n.transport.Close()
 		if stopped := c.FSM.Stopped(); stopped != nil {
