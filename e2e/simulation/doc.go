@@ -4,7 +4,7 @@
 // A run alternates between storms, in which faults overlap with the operator's changes, and calm, in which everything must converge.
 // These invariants hold throughout:
 //   - No machine is launched twice, and no machine that nobody disturbed is terminated.
-//   - No more machines of a pool are interrupted at once than its budget allows.
+//   - No healthy machine is interrupted while its pool's budget is used up.
 //   - No command of a workflow runs twice.
 //   - No address has two PTR records, and no server's zone serial goes back while it runs.
 //

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/simulated"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -82,7 +83,8 @@ func (m *machine) interrupt(ctx context.Context, why string) error {
 			down[other.Request.GetSlot()] = true
 		}
 	}
-	if len(down) > p.budget {
+	// A degraded machine already counts as unavailable, so its repair may exceed the budget.
+	if len(down) > p.budget && !m.degraded() {
 		m.violation("%v are interrupted at once; the budget is %d", down, p.budget)
 	}
 	sleep(ctx, interruption)
@@ -90,6 +92,10 @@ func (m *machine) interrupt(ctx context.Context, why string) error {
 		delete(p.interrupted, m)
 	}
 	return ctx.Err()
+}
+
+func (m *machine) degraded() bool {
+	return m.state().Machine(m.Request.GetMachineId()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
 }
 
 // Stream runs a workflow's command, whose arguments are unique to the run.
