@@ -41,9 +41,9 @@ type ListenerConfig struct {
 
 // Listener accepts connections of members and hands each to the server of its protocol.
 type Listener struct {
-	inner net.Listener
-	tls   *tls.Config
-	log   *slog.Logger
+	inner   net.Listener
+	tls     *tls.Config
+	log     *slog.Logger
 	removed func(*x509.Certificate) bool
 
 	raft, grpc *alpn.Queue
