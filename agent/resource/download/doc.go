@@ -5,6 +5,7 @@
 // the agent did not create is never replaced, and a file is never replaced by a directory. A pre-existing file is backed up
 // in [conffile.KeptDir]. When a download leaves the manifest it is removed and the backup is restored; a directory is left
 // in place if files were added to it. A directory that contains a mount or a service's initialized data is never replaced.
+// Replacing a directory deletes only what came from its archive.
 //
 // Archives are untrusted even when their hash matches. Absolute paths, paths and links that escape the target, devices,
 // pipes and sockets are rejected; set-id bits are dropped; size and file count are limited. The format is detected from the

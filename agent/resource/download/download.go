@@ -207,21 +207,21 @@ func (d *download) Apply(ctx context.Context) error {
 	if err := d.client.File(ctx, dir, part, d.want.Urls, d.digest().NewHash(), d.digest(), maxDownload); err != nil {
 		return fmt.Errorf("%s: %w", d.want.Path, err)
 	}
+	var entries []entry
 	if d.want.Extract {
-		if err = d.unpack(ctx, dir, base, part, own); err == nil {
+		if entries, err = d.unpack(ctx, dir, base, part, own); err == nil {
 			err = starts.Unpacked(d.host, d.want.Path, d.digest().Hex())
 		}
-	} else {
-		err = d.installFile(dir, base, part, own)
+	} else if err = d.installFile(dir, base, part, own); err == nil {
+		entries, err = listWithSums(dir, base)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot make %s: %w", d.want.Path, err)
 	}
-	// An archive's files are all ours.
 	if err := conffile.Label(d.host, "-R", d.want.Path); err != nil {
 		return err
 	}
-	return d.writeNote(dir, base)
+	return d.writeNote(entries)
 }
 
 // reuse repairs a file whose content is right, without fetching it again.
@@ -236,7 +236,11 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err := errors.Join(dir.Lchown(base, own.UID, own.GID), dir.Chmod(base, d.mode())); err != nil {
 		return false, err
 	}
-	return true, d.writeNote(dir, base)
+	entries, err := listWithSums(dir, base)
+	if err != nil {
+		return false, err
+	}
+	return true, d.writeNote(entries)
 }
 
 // installFile puts a verified file in its place.

@@ -250,7 +250,7 @@ func TestTree(t *testing.T) {
 				}
 				settle(t, d)
 			}
-			if entries, _ := os.ReadDir(filepath.Join(h.Root, "opt")); len(entries) != 1 {
+			if entries, _ := os.ReadDir(filepath.Join(h.Root, "opt")); len(entries) != 2 { // The tree, and the added file.
 				t.Errorf("left beside it: %v", entries)
 			}
 			// A new agent finds it right without reading it.

@@ -3,14 +3,15 @@ package download
 import (
 	"bytes"
 	"errors"
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/errs"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"io/fs"
 	"os"
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 const maxMountinfo = 16 << 20

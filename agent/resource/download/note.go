@@ -80,16 +80,15 @@ func (d *download) readNote() (*note, error) {
 	return n, nil
 }
 
-func (d *download) writeNote(dir *os.Root, base string) error {
+func listWithSums(dir *os.Root, base string) ([]entry, error) {
 	entries, err := list(dir, base, nil)
-	if err != nil {
-		return err
+	for i := 0; i < len(entries) && err == nil; i++ {
+		err = entries[i].computeSum(dir, path.Join(base, entries[i].Name))
 	}
-	for i := range entries {
-		if err := entries[i].computeSum(dir, path.Join(base, entries[i].Name)); err != nil {
-			return err
-		}
-	}
+	return entries, err
+}
+
+func (d *download) writeNote(entries []entry) error {
 	return d.save(&note{Path: d.want.Path, Sha256: d.digest().Hex(), Strip: d.want.Strip, Tree: d.want.Extract, Entries: entries})
 }
 
@@ -231,7 +230,7 @@ func (d *download) diffTree(dir *os.Root, base string, was, is []entry, full boo
 		switch {
 		case !known && d.nested.need(e.Name):
 		case !known:
-			lines = append(lines, e.Name+": not from the archive")
+			lines = append(lines, e.Name+": not from the archive; repair moves it to "+d.want.Path+addedSuffix+"*")
 		case e != old:
 			lines = append(lines, e.Name+": changed")
 		}

@@ -16,34 +16,56 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// unpack extracts a verified archive into a new directory and atomically replaces the target with it.
-func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (err error) {
+// unpack extracts a verified archive into a new directory and atomically replaces the target with it. It returns the
+// archive's entries.
+func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (entries []entry, err error) {
 	fresh := "." + base + "." + rand.Text()[:8] + ".new"
 	if err := dir.Mkdir(fresh, 0o700); err != nil {
-		return err
+		return nil, err
 	}
-	// After the exchange it is the old tree that is removed.
 	defer func() { err = errors.Join(err, dir.RemoveAll(fresh)) }()
 	if err := d.extractInto(ctx, dir, fresh, base, part, own); err != nil {
+		return nil, err
+	}
+	if entries, err = listWithSums(dir, fresh); err != nil {
+		return nil, err
+	}
+	if err := d.replaceTree(dir, fresh, base); err != nil {
+		return nil, err
+	}
+	return entries, dir.Remove(part)
+}
+
+// replaceTree puts a new tree in the target's place.
+func (d *download) replaceTree(dir *os.Root, fresh, base string) error {
+	d.mu.Lock()
+	n, err := d.readNote()
+	d.mu.Unlock()
+	if err == nil && n == nil {
+		err = d.claim(dir, base)
+	}
+	if err != nil {
 		return err
 	}
-	if err := d.claim(dir, base); err != nil {
+	if info, err := dir.Lstat(base); n == nil || err != nil || !info.IsDir() {
+		return swap(dir, fresh, base)
+	}
+	// The old tree must never have a temporary name, or a crash would let clean delete the files that were added to it.
+	old := base + addedSuffix + rand.Text()[:8]
+	if err := dir.Rename(fresh, old); err != nil {
 		return err
 	}
-	if err := swap(dir, fresh, base); err != nil {
+	if err := swap(dir, old, base); err != nil {
 		return err
 	}
-	return dir.Remove(part)
+	if err := d.rescue(dir, old, base, n.Entries); err != nil {
+		return fmt.Errorf("cannot move the listed paths out of %s: %w", old, err)
+	}
+	return nil
 }
 
 // claim records ownership before the directory is moved into place, because a directory without a note is never replaced.
 func (d *download) claim(dir *os.Root, base string) error {
-	d.mu.Lock()
-	n, err := d.readNote()
-	d.mu.Unlock()
-	if err != nil || n != nil {
-		return err
-	}
 	empty, err := isEmpty(dir, base)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
