@@ -68,10 +68,14 @@ func (t *transport) once(ctx context.Context, req *http.Request) (*http.Response
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	// Credentials go on a copy, so that they do not follow a redirect to another server.
+	req = req.Clone(ctx)
+	if a := authorization(req.URL); a != "" {
+		req.Header.Set("Authorization", a)
+	}
 	write := req.Write
 	if proxied && req.URL.Scheme == "http" {
 		if a := authorization(t.proxy); a != "" {
-			req = req.Clone(ctx)
 			req.Header.Set("Proxy-Authorization", a)
 		}
 		write = req.WriteProxy
@@ -174,12 +178,12 @@ func (t *transport) tunnel(ctx context.Context, c net.Conn, u *url.URL) error {
 	return nil
 }
 
-func authorization(proxy *url.URL) string {
-	if proxy.User == nil {
+func authorization(u *url.URL) string {
+	if u.User == nil {
 		return ""
 	}
-	password, _ := proxy.User.Password()
-	return "Basic " + base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password))
+	password, _ := u.User.Password()
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+password))
 }
 
 // dialAddress returns the address to dial for a URL.
