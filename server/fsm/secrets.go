@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // Bounds of secrets.
@@ -60,7 +61,12 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 		return notFound("secret", name)
 	}
 	for p := range a.PoolsWithSecret(name) {
-		return inUse("secret", name, "pool "+p.GetMetadata().GetName()).WithHint("take it out of the pool's files and templates first")
+		return inUse("secret", name, "pool "+p.GetMetadata().GetName()).WithHint("take it out of the pool's files and templates first, and let that rollout finish")
+	}
+	for w := range a.Workflows() {
+		if state.WorkflowUses(w, name) {
+			return inUse("secret", name, "workflow "+w.GetMetadata().GetName()).WithHint("change or delete the workflow first")
+		}
 	}
 	for z := range a.ZonesWithSecret(name) {
 		return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")

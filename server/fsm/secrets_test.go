@@ -187,3 +187,34 @@ func TestRebootsKeepTheBudget(t *testing.T) {
 	w.must(booted("m-1", "b2"))
 	w.must(beginReboot("m-2", "b", time.Minute, w))
 }
+
+func TestSecretIsKeptForMachinesAheadOfARollout(t *testing.T) {
+	w := initialised(t)
+	w.must(putKey(1, 1, 1))
+	w.must(putSecret(secret("db", 1, 1, "one")))
+	p := pool("a", 1)
+	p.GetPool().Spec.Files = []*provisionrv1.File{{Path: "/a", Secret: "db"}}
+	w.must(put(p))
+	w.serving("m-1", "a", 1)
+	w.proves("m-1")
+	w.must(put(pool("a", 1)))
+	w.refuse(errs.Conflict, remove("secrets", "db"))
+}
+
+func TestSecretIsKeptForAWorkflow(t *testing.T) {
+	w := initialised(t)
+	w.must(putKey(1, 1, 1))
+	w.must(putSecret(secret("db", 1, 1, "one")))
+	for _, step := range []*provisionrv1.WorkflowStep{
+		{Call: &provisionrv1.HttpCall{Secret: "db"}},
+		{Rundeck: &provisionrv1.RundeckJob{Token: "db"}},
+		{Machines: &provisionrv1.MachineWork{Undo: []*provisionrv1.MachineStep{{Secrets: map[string]string{"PASSWORD": "db"}}}}},
+	} {
+		w.must(put(&provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: &provisionrv1.Workflow{
+			Metadata: &provisionrv1.Metadata{Name: "backup"}, Spec: &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{step}},
+		}}}))
+		w.refuse(errs.Conflict, remove("secrets", "db"))
+	}
+	w.must(remove("workflows", "backup"))
+	w.must(remove("secrets", "db"))
+}

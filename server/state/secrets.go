@@ -2,6 +2,7 @@ package state
 
 import (
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/tmpl"
@@ -63,9 +64,35 @@ func (s *Snapshot) PoolsWithSecret(name string) iter.Seq[*provisionrv1.Pool] {
 		for p := range s.Pools() {
 			// The demand's secret is not among SecretsOf, because machines must not get it.
 			refers := slices.Contains(SecretsOf(p), name) || name != "" && p.GetSpec().GetScaling().GetDemand().GetSecret() == name
-			if refers && !yield(p) {
+			if (refers || s.earlierGenerationUses(p, name)) && !yield(p) {
 				return
 			}
 		}
 	}
+}
+
+// earlierGenerationUses reports whether machines that a rollout has not reached yet need a secret.
+func (s *Snapshot) earlierGenerationUses(p *provisionrv1.Pool, secret string) bool {
+	for r := range s.Revisions(p.GetMetadata().GetName()) {
+		if r.GetGeneration() < Wanted(p, nil) || !slices.Contains(SecretsOf(s.PoolAt(p, r.GetGeneration())), secret) {
+			continue
+		}
+		for m := range s.MachinesOf(p.GetMetadata().GetName()) {
+			if Wanted(p, m) == r.GetGeneration() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// WorkflowUses reports whether a workflow names a secret literally.
+func WorkflowUses(w *provisionrv1.Workflow, secret string) bool {
+	return slices.ContainsFunc(w.GetSpec().GetSteps(), func(step *provisionrv1.WorkflowStep) bool {
+		names := []string{step.GetCall().GetSecret(), step.GetRundeck().GetToken()}
+		for _, command := range slices.Concat(step.GetMachines().GetSteps(), step.GetMachines().GetUndo()) {
+			names = slices.AppendSeq(names, maps.Values(command.GetSecrets()))
+		}
+		return slices.Contains(names, secret)
+	})
 }
