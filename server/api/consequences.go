@@ -73,6 +73,9 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 	if replaced > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are replaced, with what is on their disks: the change cannot be made in place", replaced))
 	}
+	if after.GetSpec().GetRollout().GetMustDrain() && len(future.BeforeLeaving(name)) == 0 {
+		c.Warnings = append(c.Warnings, "rollout.mustDrain protects nothing until a workflow has the trigger MachineDraining for this pool")
+	}
 	if before == nil && size == 0 && after.GetSpec().GetScaling() == nil {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", name))
 	}

@@ -339,3 +339,13 @@ func TestRebootMachine(t *testing.T) {
 		t.Errorf("recorded %v", r)
 	}
 }
+
+func TestPlanWarnsOfMustDrainWithoutAWorkflow(t *testing.T) {
+	c, o := newCluster(t), pool("db", 1)
+	o.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true}
+	resp, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+	c.ok(err)
+	if got := strings.Join(resp.Changes[0].Warnings, "; "); !strings.Contains(got, "mustDrain protects nothing") {
+		t.Errorf("warnings: %s", got)
+	}
+}
