@@ -44,6 +44,9 @@ type Cache struct {
 	fetches map[string]*fetch
 }
 
+// maxFile bounds one download, in bytes, because Config.MaxBytes is enforced only after it.
+const maxFile = 8 << 30
+
 // headerTimeout bounds the wait for upstream's answer, idleTimeout the wait for its next bytes.
 const (
 	headerTimeout = 60 * time.Second
@@ -187,7 +190,8 @@ func (c *Cache) fetch(ctx context.Context, cancel context.CancelCauseFunc, f *fe
 	}
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(errors.New("upstream is silent")) })
 	defer watchdog.Stop()
-	n, err := io.Copy(io.MultiWriter(temp, progress(func(n int) { watchdog.Reset(idleTimeout); f.advance(n) })), response.Body)
+	body := http.MaxBytesReader(nil, response.Body, maxFile)
+	n, err := io.Copy(io.MultiWriter(temp, progress(func(n int) { watchdog.Reset(idleTimeout); f.advance(n) })), body)
 	if err == nil && response.ContentLength >= 0 && n != response.ContentLength {
 		err = io.ErrUnexpectedEOF
 	}
