@@ -99,8 +99,8 @@ func writeEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 		reason = red.paint(reason, on)
 	}
 	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), orDash(eventSubject(e)), reason, clean(e.GetMessage()))
-	// The messages of workflow runs often name the caller themselves.
-	if by := e.GetCaller().GetName(); by != "" && (e.GetRun() == "" || !strings.HasSuffix(line, " by "+by)) {
+	// Some messages name the caller themselves.
+	if by := e.GetCaller().GetName(); by != "" && !strings.HasSuffix(line, " by "+by) {
 		line += dim.paint(" by "+by, on)
 	}
 	_, err := fmt.Fprintln(w, line)
