@@ -16,8 +16,8 @@ import (
 const reinstatedTTL = 90 * 24 * time.Hour
 
 // Reinstate uses the credentials in by to make user an administrator, writes a new certificate to dir, and makes it the current
-// context.
-func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir string) (err error) {
+// context. With ownConfig it also updates the context file in dir, with relative paths so that dir can be copied.
+func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir string, ownConfig bool) (err error) {
 	c, err := dial(&by, contexts.Learned{})
 	if err != nil {
 		return err
@@ -33,6 +33,12 @@ func Reinstate(ctx context.Context, s Streams, by contexts.Context, user, dir st
 	name := cluster.GetCluster().GetName()
 	if err := runIssue(ctx, c, s, issueFlags{dir: dir, context: name, current: true, ttl: reinstatedTTL}, user); err != nil {
 		return err
+	}
+	if ownConfig {
+		own := contexts.Context{Name: name, Servers: by.Servers, Cluster: by.Cluster, CAFile: "ca.pem", Certificate: user + ".pem", Key: user + ".key"}
+		if err := contexts.Set(filepath.Join(dir, "config.yaml"), own, true); err != nil {
+			return err
+		}
 	}
 	fmt.Fprintf(s.Out, "%s is an administrator; %s is the current context, and %s holds its files\n", user, name, filepath.Clean(dir))
 	return nil

@@ -197,7 +197,9 @@ unless you revoke them with "provisionr user revoke-cert" or delete the user fir
 			if len(args) > 0 {
 				user = args[0]
 			}
-			if out == "" {
+			// A config.yaml in a directory of the user's choice may belong to another program.
+			ownConfig := out == ""
+			if ownConfig {
 				out = filepath.Join(r.data, "admin")
 			}
 			by, err := server.ContextOf(r.data)
@@ -207,7 +209,7 @@ unless you revoke them with "provisionr user revoke-cert" or delete the user fir
 			if err := cli.Confirm(cmd.Context(), s, r.yes, fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, by.Cluster)); err != nil {
 				return err
 			}
-			return cli.Reinstate(cmd.Context(), s, by, user, out)
+			return cli.Reinstate(cmd.Context(), s, by, user, out, ownConfig)
 		},
 	})
 	cmd.Flags().StringVar(&out, "out", "", "directory for the files (default: admin in the data directory)")
