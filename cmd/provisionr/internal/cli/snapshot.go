@@ -39,7 +39,9 @@ func newSnapshot(o *options) *cobra.Command {
 		Short: "Replace the cluster's state with a snapshot",
 		Args:  cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
-			if err := Confirm(ctx, o.streams, yes, "replace the whole state of the cluster?"); err != nil {
+			const question = "changes after the snapshot will be lost, and machines created since then are deleted after an hour; " +
+				"replace the whole state of the cluster?"
+			if err := Confirm(ctx, o.streams, yes, question); err != nil {
 				return err
 			}
 			if err := restoreSnapshot(ctx, c, args[0]); err != nil {
