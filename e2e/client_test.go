@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/doctest"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -40,8 +41,8 @@ func (d *dev) dnsPort(n int) int    { return d.port + 50 + 1000*(n-1) }
 // startServers starts a cluster that boots no machines.
 func startServers(t *testing.T, disk string, servers, port int) *dev {
 	t.Helper()
-	return startDevOn(t, disk, "10.222.1.0/24", port,
-		"--no-local", "--servers", strconv.Itoa(servers), "--dns-port", strconv.Itoa(port+50))
+	flags := doctest.Args(t, "getting-started.md: dev --servers", "3", strconv.Itoa(servers))[1:]
+	return startDevOn(t, disk, "10.222.1.0/24", port, append(flags, "--no-local", "--dns-port", strconv.Itoa(port+50))...)
 }
 
 // context is the first administrator's, as the server wrote it.

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/doctest"
 )
 
 const (
@@ -36,7 +38,7 @@ func TestHadoopLife(t *testing.T) {
 		{"a lost worker was replaced", h.loseWorker, 3},
 		{"all DataNodes were rolled under a job", h.rollUnderJob, 3},
 		{"a worker was decommissioned while the leader was killed", h.decommission, 2},
-		{"a worker was added", func() { h.pv("scale", hadoopWorkers, "3", "--wait") }, 3},
+		{"a worker was added", func() { h.pv(doctest.Args(h.t, "hadoop.md: scale", "5", "3")...) }, 3},
 	} {
 		began := time.Now()
 		stage.run()
@@ -94,7 +96,7 @@ func (h *hadoop) decommission() {
 	for n := 1; n <= 3; n++ {
 		c.conns = append(c.conns, h.dial(h.api(n), h.admin()))
 	}
-	h.pv("machine", "remove", "hadoop-worker-1", "--yes")
+	h.pv(append(doctest.Args(h.t, "hadoop.md: machine remove", "-2", "-1"), "--yes")...)
 	h.awaitOutput("step move begins", "workflow", "logs", "hadoop-decommission-1")
 	h.killServer(c.leader())
 	h.awaitOutput("run hadoop-decommission-1 succeeded", "workflow", "logs", "hadoop-decommission-1")
@@ -113,20 +115,20 @@ func (h *hadoop) upgrade() {
 	const run, status = "hadoop-upgrade-1", nameNode + "NameNodeInfo | jq -c '.beans[0].RollingUpgradeStatus'"
 	const process = "systemctl show -P InvocationID hadoop-datanode"
 	before := strings.TrimSpace(h.pv("exec", "hadoop-worker-2", "--", "sh", "-c", process))
-	h.pv("workflow", "install", "hadoop-upgrade")
-	h.pv("workflow", "run", "hadoop-upgrade", "--detach")
+	h.pv(doctest.Args(h.t, "hadoop.md: workflow install")...)
+	h.pv(append(doctest.Args(h.t, "hadoop.md: workflow run"), "--detach")...)
 	h.runShows(run, "The rollback image is saved")
 
 	tarball := hadoopTarball(h.t)
 	tarball[4]++ // The time in the gzip header.
 	h.serve(tarball)
-	h.pv("rollout", "pause", hadoopWorkers)
+	h.pv(doctest.Args(h.t, "hadoop.md: rollout pause")...)
 	h.apply("--no-wait")
-	h.pv("rollout", "status", "hadoop-master", "--wait")
+	h.pv(doctest.Args(h.t, "hadoop.md: rollout status hadoop-master")...)
 	h.prints(hadoopMaster, "xargs -0 </proc/$(systemctl show -P MainPID hadoop-namenode)/cmdline", "-rollingUpgrade started")
 	h.prints("hadoop-worker-2", process, before)
-	h.pv("rollout", "resume", hadoopWorkers)
-	h.pv("workflow", "approve", run, "--yes")
+	h.pv(doctest.Args(h.t, "hadoop.md: rollout resume")...)
+	h.pv(append(doctest.Args(h.t, "hadoop.md: workflow approve", "RUN", run), "--yes")...)
 
 	h.awaitOutput("step point-of-no-return begins", "workflow", "logs", run)
 	h.prints("hadoop-worker-2", process+" | grep -v "+before, "")

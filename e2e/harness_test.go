@@ -14,10 +14,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/doctest"
 )
 
 // repo is the root of the checkout; the binaries are in its bin/.
@@ -58,9 +61,8 @@ func startDevOn(t *testing.T, disk, cidr string, port int, args ...string) *dev 
 	if d.disk == "" {
 		d.disk = d.dir
 	}
-	d.args = append([]string{
-		"dev", "--name", "e2e-" + fmt.Sprint(port), "--data", d.data(), "--cidr", cidr, "--port", fmt.Sprint(port),
-	}, args...)
+	own := []string{"--name", "e2e-" + fmt.Sprint(port), "--data", d.data(), "--cidr", cidr, "--port", fmt.Sprint(port)}
+	d.args = slices.Concat(doctest.Args(t, "getting-started.md: dev"), own, args)
 	t.Cleanup(d.down)
 	d.start()
 	return d

@@ -5,17 +5,27 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/provisionr/provisionr/internal/doctest"
 )
 
 // TestGettingStarted follows the walk-through on real machines, and then the pages that use its pool.
 func TestGettingStarted(t *testing.T) {
+	// This runs before t.Parallel, so that no other test uses the binaries during the build.
+	output(t, "bash", "-ec", strings.Join([]string{
+		`cd "$0"`, doctest.Line(t, "getting-started.md: make prerequisites"), doctest.Line(t, "getting-started.md: export"),
+		`test "$(command -v provisionr)" -ef bin/provisionr`,
+	}, "\n"), repo)
 	t.Parallel()
 	const cleanUp = "provisionr delete pool web"
 	d := startDev(t, "10.214.61.0/24", 21243)
 	d.followPage(t, "getting-started.md", strings.NewReplacer(cleanUp, ""))
+	d.script(t, doctest.Line(t, "providers.md: console", "MACHINE", "web-1")+` # prints "Cloud-init v."`)
+	d.script(t, doctest.Line(t, "operations.md: agents upgrade")+` # prints "web-2: has it already"`)
 	d.pv("apply", "--yes", "-f", d.manifest("{apiVersion: provisionr/v1, kind: Vpn, metadata: {name: office}, spec: {cidr: 10.90.0.0/16}}"))
 	for _, page := range []string{"assumptions.md", "workflows.md"} {
 		d.followPage(t, page, strings.NewReplacer())
 	}
 	d.runLine(t, t.TempDir(), cleanUp)
+	d.script(t, doctest.Line(t, "getting-started.md: dev down")+" --data $DATA && test ! -e $DATA")
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/doctest"
 )
 
 // web is a small pool whose packages are light, so that most of the time is ours.
@@ -238,7 +240,7 @@ func initOf(t *testing.T, machineID string) (pid int) {
 func (d *dev) rebooted(t *testing.T, pool, slot string, size int) {
 	before := d.bySlot(pool)[slot].Metadata.Name
 	d.pv("exec", slot, "--", "sh", "-c", "echo kept >/root/kept; touch /run/before")
-	d.pv("machine", "reboot", slot)
+	d.pv(doctest.Args(t, "providers.md: machine reboot", "NAME", slot)...)
 	d.eventually(slot+" has booted with its disk", 2*time.Minute, func() error {
 		out, err := d.try("exec", slot, "--", "sh", "-c", "test ! -e /run/before && cat /root/kept")
 		if err != nil || out != "kept\n" {

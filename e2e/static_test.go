@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/doctest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/local"
@@ -131,7 +132,7 @@ func TestStatic(t *testing.T) {
 	d.pv("apply", "-f", d.manifest(metal), "--yes", "--no-wait")
 	var line string
 	d.eventually("the slot waits for its machine", time.Minute, func() (err error) {
-		line, err = d.try("machine", "adopt", "db-1", "--address", b.address)
+		line, err = d.try(doctest.Args(t, "providers.md: machine adopt", "192.0.2.11", b.address)...)
 		return err
 	})
 	if strings.Count(line, "\n") != 1 || len(line) > 300 || !strings.Contains(line, "https://10.222.9.1:17943/boot/v1/adopt/") {
@@ -171,5 +172,12 @@ func TestStatic(t *testing.T) {
 			}
 			return err
 		})
+	})
+	t.Run("the example", func(t *testing.T) {
+		const network, own = "192.0.2.", "10.222.9."
+		example := d.manifest(strings.ReplaceAll(string(read(t, filepath.Join(repo, "examples/static.yaml"))), network, own))
+		d.script(t, doctest.Line(t, "providers.md: apply", "examples/static.yaml", example))
+		d.awaitOutput("curl", doctest.Args(t, "providers.md: machine adopt", network, own)...)
+		d.script(t, doctest.Line(t, "integrations.md: machine userdata", network, own)+" && grep -q '#cloud-config' user-data")
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/doctest"
 )
 
 const ownPlatform = `
@@ -60,7 +62,7 @@ func TestTools(t *testing.T) {
 			provisionr machine userdata web-1 >user-data
 			grep -c REDACTED user-data # prints "2"
 			provisionr cp user-data web-1:/root
-			provisionr exec web-1 cloud-init schema --config-file /root/user-data # prints "Valid"`)
+			provisionr exec web-1 `+doctest.Line(t, "integrations.md: cloud-init schema", "user-data", "/root/user-data")+` # prints "Valid"`)
 	})
 	t.Run("cp", func(t *testing.T) {
 		d.script(t, `
@@ -75,14 +77,14 @@ func TestTools(t *testing.T) {
 			{ provisionr ssh setup; echo BatchMode yes; } >config && ln -s "$(dirname "$PROVISIONR_CONFIG")"/ssh/* files
 			scp -F config config web-1.provisionr.internal:
 			rm files/hosts files/*-cert.pub && sed -i 's/-lt [0-9]*/-lt 0/' files/refresh
-			ssh -F config web-1.provisionr.internal 'id; ls config' # renews what is outdated, and prints "(ops)"
+			`+doctest.Line(t, "integrations.md: ssh web-1.provisionr.internal", "ssh ", "ssh -F config ")+` 'id; ls config' # renews what is outdated, and prints "(ops)"
 			: >files/refresh; : >files/known_hosts
 			ssh -F config web-1.provisionr.internal true # exits with 255 and prints "Host key verification failed"`)
 	})
 	t.Run("Ansible", func(t *testing.T) {
-		const env = "LC_ALL=C.UTF-8 ANSIBLE_HOME=$PWD ANSIBLE_SSH_ARGS=-C ANSIBLE_PIPELINING=1 ANSIBLE_TIMEOUT=120 ANSIBLE_INVENTORY=$REPO/examples/ansible/inventory "
-		d.script(t, env+`ansible label_env_prod -m ping # prints "pong"
-			`+env+`ansible-playbook $REPO/examples/ansible/motd.yml
+		const env = "LC_ALL=C.UTF-8 ANSIBLE_HOME=$PWD ANSIBLE_SSH_ARGS=-C ANSIBLE_PIPELINING=1 ANSIBLE_TIMEOUT=120 "
+		d.script(t, env+doctest.Line(t, "integrations.md: ansible", "examples/", "$REPO/examples/")+` --limit label_env_prod # prints "pong"
+			`+env+doctest.Line(t, "integrations.md: ansible-playbook", "examples/", "$REPO/examples/")+`
 			provisionr exec web-1 cat /etc/motd # prints "Machine 1 of pool web"`)
 	})
 	t.Run("contexts", func(t *testing.T) {

@@ -39,19 +39,19 @@ func (s *site) shutDown(name string) {
 	}
 }
 
-// login runs `provisionr login` for the context sso and acts as its browser.
-func (s *site) login(issuer *issuertest.Issuer, person string, flags ...string) {
+// login runs a line with `provisionr login` and acts as its browser.
+func (s *site) login(issuer *issuertest.Issuer, person, line string) {
 	s.Helper()
-	cmd := s.command(append([]string{"login", "--context", "sso", "--port", "0", "--no-browser"}, flags...)...)
+	cmd := s.shell("exec "+line, "--port", "0", "--no-browser")
 	pipe, err := cmd.StderrPipe()
 	if err != nil || cmd.Start() != nil {
 		s.Fatal("cannot start login", err)
 	}
 	messages := bufio.NewReader(pipe)
-	line, _ := messages.ReadString('\n')
-	page, ok := strings.CutPrefix(strings.TrimSpace(line), "Sign in at ")
+	first, _ := messages.ReadString('\n')
+	page, ok := strings.CutPrefix(strings.TrimSpace(first), "Sign in at ")
 	if !ok {
-		s.Fatal(line)
+		s.Fatal(first)
 	}
 	resp, err := http.Get(issuer.SignIn(s, page, person).String())
 	if err != nil {
@@ -71,7 +71,7 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	s.run(twoTeams, "apply", "--yes", "-f", "-")
 	s.refusesWith("login", "already has a certificate")
 
-	s.login(issuer, "bob+web", "--server", "127.0.0.1:"+s.servers["s1"].flags[1], "--ca", s.data("s1/admin/ca.pem"))
+	s.login(issuer, "bob+web", s.doc("access.md: login --context", "prod", "sso", "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem"))
 	s.shows("whoami --context sso", `team +bob@example.com +web=operator +token session-`)
 	s.shows("get pools --context sso", `^NAME.*\nweb .*\n$`)
 	s.run(strings.Replace(teamPool, "size: 0", "size: 1", 1), "apply", "--context", "sso", "--yes", "-f", "-")
@@ -83,7 +83,7 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 
 	s.shows("logout --context sso", "signed out")
 	s.refusesWith("whoami --context sso", "provisionr login")
-	s.login(issuer, "bob+web")
+	s.login(issuer, "bob+web", "provisionr login --context sso")
 	s.shows("token create ci --user team --role operator --pool web", "^pvr_ci_")
 	s.refusesWith("token create ci2 --user team --pool payroll", "lacks the role viewer on pool payroll")
 	s.shows("token list", `ci +team +web=operator .*\nsession-\w+ +team/bob@example.com`)

@@ -2,56 +2,99 @@ package host
 
 import (
 	"context"
-	"os"
-	"path/filepath"
+	"io"
+	"net/http/httptest"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"filippo.io/age"
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
 )
 
 // shows repeats a command until its output or error message matches a pattern.
 func (s *site) shows(command, pattern string) {
 	s.Helper()
+	s.eventually(pattern, "provisionr", strings.Fields(command)...)
+}
+
+// eventually is shows for a shell line. It returns the match.
+func (s *site) eventually(pattern, line string, args ...string) string {
+	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
 	defer cancel()
-	var out string
+	want := regexp.MustCompile(pattern)
+	var out []byte
 	if await(ctx, nil, func() bool {
-		output, _ := s.command(strings.Fields(command)...).CombinedOutput()
-		out = string(output)
-		return regexp.MustCompile(pattern).MatchString(out)
+		out, _ = s.shell(line, args...).CombinedOutput()
+		return want.Match(out)
 	}) != nil {
-		s.Fatalf("provisionr %s does not show %s:\n%s", command, pattern, out)
+		s.Fatalf("%s %s does not show %s:\n%s", line, strings.Join(args, " "), pattern, out)
+	}
+	return string(want.Find(out))
+}
+
+// startS3 starts a fake S3 server. download copies the first object of a bucket to the site's directory and returns its file name.
+func (s *site) startS3() (url string, download func(bucket string) string) {
+	store := s3mem.New()
+	server := httptest.NewServer(gofakes3.New(store, gofakes3.WithAutoBucket(true)).Server())
+	s.Cleanup(server.Close)
+	s.env = append(s.env, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_CONFIG_FILE=/dev/null", "AWS_SHARED_CREDENTIALS_FILE=/dev/null")
+	return server.URL, func(bucket string) string {
+		list, err := store.ListBucket(bucket, nil, gofakes3.ListBucketPage{})
+		if err != nil || len(list.Contents) == 0 {
+			s.Fatalf("bucket %s has no object: %v", bucket, err)
+		}
+		object, err := store.GetObject(bucket, list.Contents[0].Key, nil)
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer object.Contents.Close()
+		content, err := io.ReadAll(object.Contents)
+		if err != nil {
+			s.Fatal(err)
+		}
+		name := path.Base(object.Name)
+		s.write(name, content)
+		return name
 	}
 }
 
 // TestRebuildFromScheduledBackup loses everything except a backup, written by a non-voting server, and its key.
 func TestRebuildFromScheduledBackup(t *testing.T) {
 	s := newSite(t)
-	key, err := age.GenerateX25519Identity()
-	if err == nil {
-		err = os.WriteFile(s.data("key"), []byte(key.String()), 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.add("s1")
+	endpoint, download := s.startS3()
+	publicKey := s.expect(`age1\w+`, s.doc("operations.md: age-keygen"))
+	s.add("s2")
 	s.run(someone, "apply", "--yes", "-f", "-")
-	s.add("s2", "--non-voting", "--backup-to", s.data("backups"), "--backup-recipient", key.Recipient().String())
-	s.shows("cluster members -o wide", `s2 +non-voter .* \d+s\n`)
+	s.add("s1", "--non-voting")
+	s.kill("s1")
+	withBackups := s.doc("operations.md: server --name", "s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
+	s.launch(withBackups, "s1", "127.0.0.1", "--non-voting")
+	s.await("s1", "serves")
+	s.eventually(`s1 +non-voter .* \d+s\n`, s.doc("operations.md: cluster members"))
 	s.killAll()
 
-	backups, err := filepath.Glob(s.data("backups/*.age"))
-	if len(backups) != 1 {
-		t.Fatalf("backups %q: %v", backups, err)
-	}
-	s.run("", "server", "open-backup", backups[0], "--key", s.data("key"), "--out", s.data("out"))
-	s.run("", "server", "restore", s.data("out/state.snapshot"), "--identity", s.data("out/identity"), "--data", s.data("new"), "--yes")
-	s.begin("s2", "127.0.0.1", "--data", s.data("new"))
-	s.await("s2", "serves")
-	s.intact("from a backup", "--server", "127.0.0.1:"+s.servers["s2"].flags[1])
+	backup := download("backups")
+	s.expect(`intact backup`, s.doc("operations.md: server open-backup BACKUP --key backup.key", "BACKUP", backup))
+	s.expect(`intact backup`, s.doc("operations.md: server open-backup BACKUP --key backup.key --out", "BACKUP", backup))
+	start := s.confirm(`provisionr server .* HOST`, s.doc("operations.md: server restore"), "--data", s.data("new"))
+	s.launch(strings.Replace(start, " HOST", " 127.0.0.1", 1), "s1", "127.0.0.1", "--data", s.data("new"))
+	s.await("s1", "serves")
+	s.intact("from a backup", "--server", s.api("s1"))
+}
+
+func TestRestoreRunningCluster(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(someone, "apply", "--yes", "-f", "-")
+	s.expect(`saved`, s.doc("operations.md: cluster snapshot save"))
+	s.run("", "delete", "user", "ann", "--yes")
+	s.confirm(`restored`, s.doc("operations.md: cluster snapshot restore"))
+	s.shows("get users", `\nann `)
 }
 
 // TestAuditTrailIgnoresLogLevel also checks that both commands reach every server.
@@ -60,10 +103,12 @@ func TestAuditTrailIgnoresLogLevel(t *testing.T) {
 	s.add("s1")
 	s.add("s2", "--non-voting", "--log-level", "warn")
 	s.shows("cluster log-level error", `s1: log level error \(was info\)\ns2: log level error \(was warn\)`)
-	s.run(someone, "apply", "--yes", "-f", "-", "--server", "127.0.0.1:"+s.servers["s2"].flags[1])
+	s.run(someone, "apply", "--yes", "-f", "-", "--server", s.api("s2"))
 	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
 	s.shows("audit trail --since 1h --user admin -o wide", `Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
-	s.shows("cluster remove s2 --yes", "removed s2")
+	s.eventually(`^s2: log level debug .*\n$`, s.doc("operations.md: cluster log-level debug"))
+	s.eventually(`s1: log level info .*\ns2: log level info`, s.doc("operations.md: cluster log-level info"))
+	s.eventually(`removed s2`, s.doc("operations.md: cluster remove s2"), "--yes")
 }
 
 // TestRespondToTheft runs the commands of docs/operations.md that revoke access and rotate keys.
@@ -74,12 +119,14 @@ func TestRespondToTheft(t *testing.T) {
 	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
 	_, issued, _ := strings.Cut(s.run("", "audit", "trail"), "issued=certificate/")
 	serial, _, _ := strings.Cut(issued, "\n")
-	for _, command := range []string{
-		"user revoke-cert " + serial, "token create ci", "token delete ci", "delete user ann --yes",
-		"cluster rotate-authority --keep 24h --yes", "cluster rotate-authority ssh --keep 24h --yes",
-	} {
-		s.run("", strings.Fields(command)...)
-	}
+	s.expect(`revoked`, s.doc("operations.md: user revoke-cert", "SERIAL", serial))
+	s.expect(`pvr_ci_`, s.doc("operations.md: token create"), "ci")
+	s.expect(`\nci `, s.doc("operations.md: token list"))
+	s.expect(`deleted token ci`, s.doc("operations.md: token delete", "NAME", "ci"))
+	s.confirm(`user/ann`, s.doc("operations.md: delete user", "NAME", "ann"))
+	s.confirm(`new key is now signing`, s.doc("operations.md: cluster rotate-authority"))
+	s.confirm(`machines now trust the new key`, s.doc("operations.md: cluster rotate-authority ssh"))
+	s.expect(`(authority: .*\n){4}`, s.doc("operations.md: cluster info"))
 	s.shows("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
 }
 
@@ -100,12 +147,24 @@ func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.shows("get machines", `(?i)web-1 .*booting`)
 	s.shows("cluster transfer s3", "s3 leads")
-	s.shows("cluster transfer s2", "s2 leads")
+	s.eventually(`s2 leads`, s.doc("operations.md: cluster transfer"))
 
 	s.kill("s1")
 	viaS2 := " --server 127.0.0.1:" + s.servers["s2"].flags[1]
 	s.shows("cluster transfer s1"+viaS2, "no server s1 is reachable")
-	s.shows("provider lost lab --yes"+viaS2, "gave up")
+	s.eventually(`gave up`, s.doc("operations.md: provider lost", "NAME", "lab")+viaS2, "--yes")
 	s.shows("delete pool web --yes"+viaS2, "web")
 	s.shows("get pool web"+viaS2, "cannot find pool")
+	s.eventually(`removed s1`, s.doc("operations.md: cluster remove NAME", "NAME", "s1")+viaS2, "--yes")
+}
+
+func TestRemoveOwnerOfMachines(t *testing.T) {
+	s := newSite(t)
+	s.add("s2")
+	s.add("s1", "--non-voting")
+	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.shows("get machines", `(?i)web-1 .*booting`)
+	s.kill("s1")
+	s.refusesWith("cluster remove-member s1 --yes", "web-1")
+	s.confirm(`removed s1`, s.doc("providers.md: cluster remove-member", "NAME", "s1"))
 }

@@ -17,6 +17,7 @@ import (
 type site struct {
 	*testing.T
 	dir     string
+	env     []string
 	servers map[string]*process
 }
 
@@ -35,19 +36,22 @@ func newSite(t *testing.T) *site {
 			t.Fatal(err)
 		}
 	}
+	self, err := os.Executable()
+	if err == nil {
+		err = os.Symlink(self, s.data("provisionr"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.env = []string{"REAL_PROVISIONR=1", "PATH=" + s.dir + ":" + os.Getenv("PATH"), "PROVISIONR_CONFIG=" + s.data("config.yaml")}
 	t.Cleanup(s.killAll)
 	return s
 }
 
 // command is the real command line with a context file of the test.
 func (s *site) command(args ...string) *exec.Cmd {
-	s.Helper()
-	self, err := os.Executable()
-	if err != nil {
-		s.Fatal(err)
-	}
-	cmd := exec.CommandContext(s.Context(), self, args...)
-	cmd.Env = []string{"REAL_PROVISIONR=1", "PATH=" + os.Getenv("PATH"), "PROVISIONR_CONFIG=" + filepath.Join(s.dir, "config.yaml")}
+	cmd := exec.CommandContext(s.Context(), s.data("provisionr"), args...)
+	cmd.Env = s.env
 	return cmd
 }
 
@@ -65,33 +69,37 @@ func (s *site) run(in string, args ...string) string {
 
 func (s *site) data(name string) string { return filepath.Join(s.dir, name) }
 
+func (s *site) api(name string) string { return "127.0.0.1:" + s.servers[name].flags[1] }
+
 // add starts one more server. The first creates the cluster and the others join it.
 func (s *site) add(name string, flags ...string) {
 	s.Helper()
 	p := &process{flags: []string{"--api-port", port(porttest.Reserve(s.T)), "--agent-port", port(porttest.Reserve(s.T)), "--member-port", port(porttest.Reserve(s.T)), "--dns-port", port(porttest.Reserve(s.T))}}
-	command := []string{"cluster", "init"}
-	for _, other := range s.servers {
-		if other.Cmd != nil {
-			command = []string{"cluster", "join", "127.0.0.1:" + other.flags[1], "--token", strings.Fields(s.run("", "cluster", "join-token"))[0]}
+	line := s.doc("operations.md: cluster init", "s1.example.com", "127.0.0.1", "s1", name)
+	for other, server := range s.servers {
+		if server.Cmd != nil {
+			token := s.expect(`^\S+`, s.doc("operations.md: cluster join-token"))
+			line = s.doc("operations.md: cluster join", "s1.example.com:7443", s.api(other), "TOKEN", token, "s2.example.com", "127.0.0.1", "s2", name)
 			break
 		}
 	}
 	s.servers[name] = p
-	s.launch(command, name, "127.0.0.1", flags)
+	s.launch(line, name, "127.0.0.1", flags...)
 	s.await(name, "serves")
 }
 
 // begin restarts a server at an address.
 func (s *site) begin(name, address string, flags ...string) {
 	s.Helper()
-	s.launch([]string{"server"}, name, address, flags)
+	s.launch("provisionr server --name "+name+" --advertise "+address, name, address, flags...)
 }
 
-func (s *site) launch(command []string, name, address string, flags []string) {
+// launch starts a server with a shell line, adding the test's directories and ports.
+func (s *site) launch(line, name, address string, flags ...string) {
 	s.Helper()
 	p := s.servers[name]
-	common := []string{"--name", name, "--data", s.data(name), "--advertise", address, "--listen", address, "--agent-dir", s.dir}
-	p.Cmd = s.command(slices.Concat(command, common, p.flags, flags)...)
+	common := []string{"--data", s.data(name), "--listen", address, "--agent-dir", s.dir}
+	p.Cmd = s.shell("exec "+line, slices.Concat(common, p.flags, flags)...)
 	p.Stderr = s.Output()
 	out, err := p.StdoutPipe()
 	if err == nil {
@@ -175,7 +183,7 @@ func TestMajorityIsGone(t *testing.T) {
 	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("s2, s3 will be removed from the cluster")) || !bytes.Contains(out, []byte("--yes")) {
 		t.Errorf("it does not ask: %v\n%s", err, out)
 	}
-	s.run("", "cluster", "recover", "--data", s.data("s1"), "--yes")
+	s.expect(`last change is number \d+`, s.doc("operations.md: cluster recover"), "--data", s.data("s1"), "--yes")
 	s.begin("s1", "127.0.0.1")
 	s.await("s1", "serves")
 	s.intact("one server is left")
@@ -189,10 +197,10 @@ func TestMajorityIsGone(t *testing.T) {
 
 	// The last disk that is left may be that of a server that was removed.
 	s.kill("s1", "s4")
-	s.run("", "server", "recover", "--data", s.data("s2"), "--yes")
+	s.expect(`only server`, s.doc("operations.md: server recover"), "--data", s.data("s2"), "--yes")
 	s.begin("s2", "127.0.0.1")
 	s.await("s2", "serves")
-	s.intact("the removed server is all that is left", "--server", "127.0.0.1:"+s.servers["s2"].flags[1])
+	s.intact("the removed server is all that is left", "--server", s.api("s2"))
 }
 
 // TestAllServersAreLost has a snapshot and a copy of one server's identity left.
@@ -201,8 +209,8 @@ func TestAllServersAreLost(t *testing.T) {
 	s.add("s1")
 	s.add("s2")
 	s.run(someone, "apply", "--yes", "-f", "-")
-	file := filepath.Join(s.dir, "state")
-	s.run("", "cluster", "snapshot", "save", file)
+	file := s.data("state.snapshot")
+	s.expect(`saved \d+ bytes`, s.doc("operations.md: cluster snapshot save"))
 	s.killAll()
 	foreign := newSite(t)
 	foreign.add("s1")
@@ -229,7 +237,7 @@ func TestAddressesChange(t *testing.T) {
 
 	s.kill(names...)
 	for _, name := range names {
-		s.run("", "server", "moved", "s1=127.0.0.2", "s2=127.0.0.2", "s3=127.0.0.2", "--data", s.data(name), "--yes")
+		s.confirm("start "+name, s.doc("operations.md: server moved", "10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
 	}
 	for _, name := range names {
 		s.begin(name, "127.0.0.2")
@@ -252,6 +260,15 @@ func TestLostCredentials(t *testing.T) {
 	if err := os.Remove(config); err != nil {
 		t.Fatal(err)
 	}
+	asService := s.doc("operations.md: PROVISIONR_CONFIG=/var/lib/provisionr/admin/config.yaml", "/var/lib/provisionr", s.data("s1"))
+	s.expect(`user admin, admin`, asService)
+	if err := os.RemoveAll(s.data("s1/admin")); err != nil {
+		t.Fatal(err)
+	}
+	s.confirm(`admin`, s.doc("operations.md: server admin"), "--data", s.data("s1"))
+	s.expect(`user admin, admin`, "provisionr cluster info")
+	s.expect(`user admin, admin`, asService)
+
 	s.run("", "server", "admin", "ann", "--data", s.data("s1"), "--yes")
 	if who := s.run("", "cluster", "info"); !strings.Contains(who, "user ann, admin") {
 		t.Errorf("who are you?\n%s", who)

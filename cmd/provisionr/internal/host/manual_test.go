@@ -1,0 +1,90 @@
+package host
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/doctest"
+)
+
+// doc returns a command line of the manual; see doctest.Line.
+func (s *site) doc(ref string, oldnew ...string) string {
+	s.Helper()
+	return doctest.Line(s.T, ref, oldnew...)
+}
+
+// shell prepares a shell line with further arguments, in the site's directory. An unquoted wildcard that matches no file is an error,
+// as in zsh.
+func (s *site) shell(line string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(s.Context(), "bash", append([]string{"-o", "pipefail", "-O", "failglob", "-c", line + ` "$@"`, "bash"}, args...)...)
+	cmd.Dir, cmd.Env = s.dir, s.env
+	return cmd
+}
+
+// expect runs a shell line once. It must succeed and print a match of pattern, which is returned.
+func (s *site) expect(pattern, line string, args ...string) string {
+	s.Helper()
+	out, err := s.shell(line, args...).CombinedOutput()
+	want := regexp.MustCompile(pattern)
+	if err != nil || !want.Match(out) {
+		s.Fatalf("%s %s: error %v, want output that matches %s:\n%s", line, strings.Join(args, " "), err, pattern, out)
+	}
+	return string(want.Find(out))
+}
+
+// confirm is expect for a command that must ask first.
+func (s *site) confirm(pattern, line string, args ...string) string {
+	s.Helper()
+	if out, err := s.shell(line, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--yes") {
+		s.Fatalf("%s did not ask for confirmation: %v\n%s", line, err, out)
+	}
+	return s.expect(pattern, line, append(args, "--yes")...)
+}
+
+func (s *site) write(name string, content []byte) {
+	s.Helper()
+	if err := os.WriteFile(s.data(name), content, 0o600); err != nil {
+		s.Fatal(err)
+	}
+}
+
+func TestDocsKeptDisk(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(strings.Replace(poolOnS1, "size: 1,", "size: 1, hardware: {disks: [{sizeGib: 1, keep: true}]},", 1), "apply", "--yes", "--no-wait", "-f", "-")
+	s.shows("get machines", `(?i)web-1 .*booting`)
+	s.expect(`\nweb `, s.doc("providers.md: get pools"))
+	id := s.expect(`\bm-\w+`, s.doc("concepts.md: describe machine", "NAME", "web-1"))
+	s.confirm(`web-1`, s.doc("changes.md: delete machine", "NAME", "web-1"))
+	s.run("", "wait", "machine", id, "--for", "deleted")
+	s.run("", "delete", "pool", "web", "--yes", "--wait")
+	disk := s.eventually(`lab/\S+`, s.doc("providers.md: audit cloud"))
+	s.eventually(`is being deleted`, s.doc("providers.md: delete disk", "PROVIDER/ID", disk), "--yes")
+}
+
+func TestDocsCredentials(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(someone+"---\n{apiVersion: provisionr/v1, kind: User, metadata: {name: rundeck}, spec: {role: operator}}", "apply", "--yes", "-f", "-")
+	s.expect(`(?m)^pvr_prometheus_\S+\n\z`, s.doc("monitoring.md: token create")+" && cat token")
+	s.expect(`rundeck/`, s.doc("rundeck.md: user issue-cert"))
+	s.expect(`pvr_rundeck-nodes_`, s.doc("rundeck.md: token create"))
+	s.expect(`rundeck`, "echo value | "+s.doc("rundeck.md: secret set"), "-")
+	s.expect(`jenkins-password`, "echo value | "+s.doc("recipes.md: secret set jenkins-password"), "-")
+	s.expect(`jenkins-token`, s.doc("recipes.md: echo"))
+	s.expect(`postgres-replication`, s.doc("recipes.md: openssl rand"))
+
+	s.expect(`ann`, s.doc("cli.md: user issue-cert"), "ann", "--out", ".")
+	s.expect(`prod`, s.doc("cli.md: context add", "s1.example.com:7443", s.api("s1")))
+	s.expect(`^$`, s.doc("cli.md: context use"))
+	s.expect(`ann .*viewer`, "provisionr whoami")
+}
+
+func TestDocsShellSetup(t *testing.T) {
+	s := newSite(t)
+	s.expect(`-F \S+ provisionr`, s.doc("cli.md: source")+" && complete -p provisionr")
+	s.expect(`provisionr-apply\.1`, s.doc("cli.md: man", "~", "home")+" && find home")
+}

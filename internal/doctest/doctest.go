@@ -1,0 +1,80 @@
+package doctest
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var (
+	fenced = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```$")
+	// code matches an indented line or text in backquotes.
+	code    = regexp.MustCompile("(?m)^ {4,}(\\S.*)$|`([^`]+)`")
+	comment = regexp.MustCompile(` +# .*`)
+)
+
+// Line returns the shell line that ref names, without its comment. An exact match is preferred; otherwise only one command may begin
+// with ref's words. oldnew holds pairs of a placeholder and its value. The test fails if a placeholder is missing, so that an edited
+// example cannot escape the replacement of its addresses and paths.
+func Line(t testing.TB, ref string, oldnew ...string) string {
+	t.Helper()
+	page, words, _ := strings.Cut(ref, ": ")
+	var found []string
+	for _, line := range snippets(readPage(t, page)) {
+		command := strings.TrimPrefix(line, "provisionr ")
+		if command == words {
+			found = []string{line}
+			break
+		}
+		if strings.HasPrefix(command, words+" ") && !slices.Contains(found, line) {
+			found = append(found, line)
+		}
+	}
+	if len(found) != 1 {
+		t.Fatalf("%q must match one command, but matches %q", ref, found)
+	}
+	for pair := range slices.Chunk(oldnew, 2) {
+		if !strings.Contains(found[0], pair[0]) {
+			t.Fatalf("%s: %q does not contain %q", page, found[0], pair[0])
+		}
+	}
+	return strings.NewReplacer(oldnew...).Replace(found[0])
+}
+
+// Args returns the arguments of a Line that uses no shell syntax.
+func Args(t testing.TB, ref string, oldnew ...string) []string {
+	t.Helper()
+	return strings.Fields(Line(t, ref, oldnew...))[1:]
+}
+
+// inlineCommand distinguishes a whole command in prose from a flag, a field or the bare name of a verb.
+var inlineCommand = regexp.MustCompile(`^(provisionr|make|age-keygen|aws) `)
+
+// snippets returns a page's indented lines and the commands in its prose. It skips fenced blocks, which e2e runs as a whole.
+func snippets(text string) (lines []string) {
+	for _, m := range code.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
+		if m[1] != "" {
+			lines = append(lines, comment.ReplaceAllString(m[1], ""))
+		} else if inline := strings.Join(strings.Fields(m[2]), " "); inlineCommand.MatchString(inline) {
+			lines = append(lines, inline)
+		}
+	}
+	return lines
+}
+
+// readPage reads a page from the nearest docs directory above the test's package.
+func readPage(t testing.TB, page string) string {
+	t.Helper()
+	dir, err := os.Getwd()
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		var text []byte
+		if text, err = os.ReadFile(filepath.Join(dir, "docs", page)); err == nil {
+			return string(text)
+		}
+	}
+	t.Fatalf("cannot read docs/%s: %v", page, err)
+	return ""
+}

@@ -1,0 +1,100 @@
+package doctest
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// notRun lists the commands that no test can run, each with the reason.
+var notRun = map[string]string{
+	"aws iam create-service-linked-role --aws-service-name spot.amazonaws.com": "needs an AWS account",
+
+	"provisionr server ...": "stands for several commands",
+	"make clean-cache":      "deletes the cache that other tests use",
+	"make demo":             "TestDemo runs its script",
+	"make demo-down":        "TestDemo runs its script",
+	"make generate":         "rewrites the checkout; make lint checks its result",
+	"make bench-launch":     "is a benchmark",
+	"make check":            "runs tests",
+	"make test":             "runs tests",
+	"make test-long":        "runs tests",
+	"make test-machine":     "runs tests",
+	"make test-openstack":   "runs tests",
+}
+
+var (
+	reference = regexp.MustCompile(`"([\w-]+\.md: [^"]+)"`)
+	// notACommand matches indented sample output and lists of cloud permissions.
+	notACommand = regexp.MustCompile(`^\w+[:.]`)
+	// verbOnly matches prose that names a verb and leaves out its arguments.
+	verbOnly = regexp.MustCompile(`^provisionr( [a-z][a-z-]*){1,2}$`)
+)
+
+// TestEveryCommandHasATest fails when one of the main pages gains a command that no test runs. It also resolves the references of
+// tests that only `make test-long` runs.
+func TestEveryCommandHasATest(t *testing.T) {
+	pages := []string{"getting-started.md", "concepts.md", "changes.md", "operations.md", "providers.md", "extending.md"}
+	source := testSource(t, "e2e") + testSource(t, "cmd/provisionr/internal/host")
+	var run []string
+	for _, m := range reference.FindAllStringSubmatch(source, -1) {
+		run = append(run, Line(t, m[1]))
+	}
+	for _, page := range pages {
+		for _, block := range fenced.FindAllStringSubmatch(readPage(t, page), -1) {
+			if block[1] != "sh" {
+				continue
+			}
+			if !strings.Contains(source, `"`+page+`"`) {
+				t.Errorf("%s has an sh block, but no test passes the page to followPage", page)
+			}
+			run = append(run, strings.Split(comment.ReplaceAllString(block[2], ""), "\n")...)
+		}
+	}
+	for _, page := range pages {
+		for _, line := range snippets(readPage(t, page)) {
+			covers := func(r string) bool { return r == line || verbOnly.MatchString(line) && strings.HasPrefix(r, line+" ") }
+			if !slices.ContainsFunc(run, covers) && !notACommand.MatchString(line) && notRun[line] == "" {
+				t.Errorf("%s: no test runs %q; see \"How this manual is tested\" in docs/extending.md", page, line)
+			}
+		}
+	}
+}
+
+func TestMakeTargetsExist(t *testing.T) {
+	makefile := readFile(t, "../../Makefile")
+	for line := range notRun {
+		if target, ok := strings.CutPrefix(line, "make "); ok && !strings.Contains(makefile, "\n"+target+":") {
+			t.Errorf("the Makefile has no target %s", target)
+		}
+	}
+}
+
+func TestSnippets(t *testing.T) {
+	got := snippets("Use `--yes` or `provisionr get\n  pools`:\n\n    tool a  # why\n\n```yaml\n    b: c\n```\n")
+	if want := []string{"provisionr get pools", "tool a"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func testSource(t *testing.T, dir string) (source string) {
+	paths, err := filepath.Glob(filepath.Join("../..", dir, "*_test.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range paths {
+		source += readFile(t, path)
+	}
+	return source
+}
+
+func readFile(t *testing.T, path string) string {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
