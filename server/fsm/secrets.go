@@ -61,7 +61,7 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 		return notFound("secret", name)
 	}
 	for p := range a.PoolsWithSecret(name) {
-		return inUse("secret", name, "pool "+p.GetMetadata().GetName()).WithHint("take it out of the pool's files and templates first, and let that rollout finish")
+		return inUse("secret", name, "pool "+p.GetMetadata().GetName()).WithHint("take it out of the pool's files and templates first")
 	}
 	for w := range a.Workflows() {
 		if state.WorkflowUses(w, name) {
