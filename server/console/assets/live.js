@@ -11,11 +11,19 @@ const TIMEOUT = 15000;
  * @param {HTMLElement} offline The warning to show while refreshing fails.
  */
 export async function follow(page, offline) {
+  // While a form is being sent, a refresh could take the notice meant for the next page, and a reload would cancel the form.
+  /** @type {Promise<unknown> | undefined} */
+  let sending;
+  addEventListener("submit", (event) => {
+    if (!event.defaultPrevented) sending = sleep(TIMEOUT);
+  });
   while (Number(page.dataset.seconds)) {
     try {
       if (offline.hidden) await nextChange(page.dataset);
       if (document.hidden) await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+      await sending;
       const next = await fetchPage();
+      await sending;
       if (!next) return location.reload(); // The session has ended, and the server shows the sign-in form.
       patch(page, next);
       offline.hidden = true;
