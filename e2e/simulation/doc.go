@@ -12,5 +12,5 @@
 // their names and no others, all workflow runs have ended, and the servers' states are equal byte for byte.
 //
 // Faults can hit any message, any call to the cloud and any fsync of a server or agent. The seed fixes the whole run, including the
-// order of goroutines: see docs/adr/0014-deterministic-simulation.md. A failure keeps the logs of all servers and agents.
+// order of goroutines: see docs/adr/0015-deterministic-simulation.md. A failure keeps the logs of all servers and agents.
 package simulation
