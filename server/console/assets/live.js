@@ -11,7 +11,7 @@ const TIMEOUT = 15000;
  * @param {HTMLElement} offline The warning to show while refreshing fails.
  */
 export async function follow(page, offline) {
-  // While a form is being sent, a refresh could take the notice meant for the next page, and a reload would cancel the form.
+  // Refreshing pauses while a form is being sent, because a reload would cancel the navigation to its result.
   /** @type {Promise<unknown> | undefined} */
   let sending;
   addEventListener("submit", (event) => {
