@@ -15,6 +15,7 @@ import (
 // follower is a log whose server may be unable to reach the leader.
 type follower struct {
 	*log
+	hub       *Hub
 	connected atomic.Bool
 }
 
@@ -34,6 +35,7 @@ func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	f.hub = h
 	ctx, end := context.WithCancelCause(t.Context())
 	s := &session{machine: f.launch(t, "zk", 1), out: newOutbox(), end: end}
 	h.enter(s, time.Now())

@@ -10,6 +10,7 @@
 //
 //   - A machine has at most one session per member; a new one ends the old one. Two live machines with one identity are quarantined.
 //   - A machine's desired state never goes back when it changes servers.
+//   - If a restore or a delayed report replaces an agent's status, the agent is made to report again.
 //   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed.
 //   - An agent that stops reading is disconnected. When it reconnects it starts from the newest state.
 //   - Tokens and secrets never appear in errors, events or logs. A machine gets only the secrets that its desired state refers to.

@@ -40,6 +40,8 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 		return err
 	}
 	defer s.finish(id, x)
+	s.commands.Add(1)
+	defer s.commands.Add(-1)
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Exec{Exec: &agentv1.Exec{
 		Id: id, Command: req.GetCommand(), Stdin: req.GetStdin(), Timeout: req.GetTimeout(),
 	}}})

@@ -149,10 +149,15 @@ func (r *reports) putBack(old *report) {
 // commitReports commits what was gathered, in rounds, until ctx ends.
 func (h *Hub) commitReports(ctx context.Context) {
 	wait := h.cfg.ReportInterval
+	tick := time.NewTicker(syncInterval)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-tick.C:
+			h.endOverwritten()
+			continue
 		case <-h.reports.wake:
 		}
 		select {
@@ -200,6 +205,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		c.Proofs = append(c.Proofs, p)
 	}
 	snapshot := h.cfg.State.Read()
+	s.checkStatus(snapshot)
 	if snapshot.FeatureLevel() < state.LevelProven {
 		c.Agent = proto.CloneOf(c.Agent)
 		c.Agent.ProvenHash, c.Agent.Interrupts, c.Agent.TakesTurns, c.Agent.Failed = nil, nil, false, false
@@ -214,9 +220,11 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	err := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
 	switch errs.KindOf(err) {
 	case "":
+		s.committed = r.status.GetReported()
 	case errs.Invalid, errs.NotFound, errs.Conflict, errs.Denied, errs.Unsupported:
 		h.cfg.Logger.Warn("agent's report refused", "machine", s.machine, "error", err)
 	default:
+		s.committed = nil
 		h.reports.putBack(r)
 		return err
 	}

@@ -1,0 +1,28 @@
+package session
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// endOverwritten ends the sessions whose committed reports have been replaced, by a restore or by an older report that reached the
+// leader late. Agents report only changes, so the wrong status would last. In a new session they report everything again.
+//
+// Committing the status again would not do: this may be the session that the agent has left.
+func (h *Hub) endOverwritten() {
+	snapshot := h.cfg.State.Read()
+	for _, s := range h.all() {
+		if s.checkStatus(snapshot); s.overwritten && s.commands.Load() == 0 {
+			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
+		}
+	}
+}
+
+// checkStatus notes whether the state still has the session's last status.
+func (s *session) checkStatus(snapshot *state.Snapshot) {
+	if s.committed != nil && !proto.Equal(s.committed, snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported()) {
+		s.overwritten = true
+	}
+}
