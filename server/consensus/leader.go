@@ -140,7 +140,8 @@ func (n *Node) notLeader() *errs.Error {
 }
 
 // LeaderLoop runs f whenever [Node.IsLeader] becomes true, and cancels f's context when leadership is lost. It returns when ctx ends, or
-// when f returns during a term.
+// when f returns during a term. Writes under that context are never forwarded to a later leader, which may have decided otherwise. To
+// record a fact in any case, use [context.WithoutCancel].
 func (n *Node) LeaderLoop(ctx context.Context, f func(ctx context.Context) error) error {
 	for {
 		term, changed := n.leading.now()
@@ -154,16 +155,34 @@ func (n *Node) LeaderLoop(ctx context.Context, f func(ctx context.Context) error
 			}
 			continue
 		}
-		inner, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(term, cancel)
-		err := f(inner)
-		stop()
-		cancel()
+		err := duringTerm(ctx, term, f)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if term.Err() == nil {
 			return err
 		}
+	}
+}
+
+// termKey is the context key of the function that awaitTermEnd calls.
+type termKey struct{}
+
+// duringTerm calls f with a context that also ends with the term.
+func duringTerm(ctx, term context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(term, cancel)()
+	return f(context.WithValue(ctx, termKey{}, func() {
+		<-ctx.Done()
+		cancel() // This returns once the derived contexts are cancelled too.
+	}))
+}
+
+// awaitTermEnd waits until the end of a term has reached ctx, if that comes from duringTerm. Raft names the new leader before it
+// announces the loss of leadership.
+func awaitTermEnd(ctx context.Context) {
+	if wait, ok := ctx.Value(termKey{}).(func()); ok {
+		wait()
 	}
 }

@@ -49,6 +49,7 @@ func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]f
 		if n.Leader() == n.config.Name {
 			return n.proposer.submit(ctx, requests)
 		}
+		awaitTermEnd(ctx)
 		return n.forwarder.submit(ctx, requests)
 	})
 }

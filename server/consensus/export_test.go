@@ -1,0 +1,4 @@
+package consensus
+
+// DuringTerm lets a test decide when a term ends.
+var DuringTerm = duringTerm
