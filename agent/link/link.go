@@ -61,6 +61,8 @@ type Config struct {
 // Link keeps the machine connected.
 type Link struct {
 	Config
+	// previous is the endpoint of the last session. Only Run uses it.
+	previous string
 	verifies chan struct{}
 	asks     chan struct{}
 	// client uses the session's connection. It is nil between sessions.
@@ -106,13 +108,19 @@ func (l *Link) Run(ctx context.Context) error {
 	return nil
 }
 
-// round tries each endpoint once, until one gives a session, and returns how long that lasted and why it ended.
+// round tries each endpoint once, until one gives a session, and returns how long that lasted and why it ended. The previous
+// session's endpoint comes last, because a server without a leader accepts sessions and ends them only later.
 func (l *Link) round(ctx context.Context) (time.Duration, error) {
 	var failed []error
-	for _, endpoint := range l.Identity.Endpoints() {
+	endpoints := l.Identity.Endpoints()
+	if i := slices.Index(endpoints, l.previous); i >= 0 {
+		endpoints = append(slices.Delete(endpoints, i, i+1), l.previous)
+	}
+	for _, endpoint := range endpoints {
 		start := time.Now()
 		began, err := l.attempt(ctx, endpoint)
 		if began || ctx.Err() != nil {
+			l.previous = endpoint
 			return time.Since(start), err
 		}
 		failed = append(failed, err)

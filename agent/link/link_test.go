@@ -239,6 +239,17 @@ func TestOtherServerIsFound(t *testing.T) {
 	}
 }
 
+func TestServerThatEndedTheSessionIsTriedLast(t *testing.T) {
+	a := agenttest.New(t, nil)
+	b := agenttest.New(t, a.Authority)
+	a.Trust.Endpoints = []string{a.Addr, b.Addr}
+	b.Trust = a.Trust
+	start(t, newMachine(t, a))
+	for _, next := range []*agenttest.Server{a, b, a, b} {
+		session(t, next).End(errs.New(errs.Unavailable, "no leader"))
+	}
+}
+
 func TestTokenRefused(t *testing.T) {
 	s := agenttest.New(t, nil)
 	s.Refuse = errs.New(errs.Denied, "the join token is used").WithHint("replace the machine")
