@@ -129,6 +129,8 @@ func (d *download) compare() (string, error) {
 		return "", err
 	}
 	switch {
+	case n != nil && n.Exchange != nil:
+		return d.want.Path + ": its replacement was interrupted", nil
 	case info.IsDir() && !d.want.Extract:
 		return "", errs.New(errs.Conflict, "cannot write %s: it is a directory", d.want.Path)
 	case info.IsDir() && n == nil && d.want.Extract:
@@ -170,9 +172,7 @@ func isEmpty(dir *os.Root, base string) (bool, error) {
 
 // Interrupts implements converge.Interrupting: a new version restarts the services that use it. Repairing drift does not.
 func (d *download) Interrupts(ctx context.Context) (string, error) {
-	d.mu.Lock()
-	n, err := d.readNote()
-	d.mu.Unlock()
+	n, err := d.currentNote()
 	if err != nil || n != nil && n.Sha256 == d.digest().Hex() && n.Tree == d.want.Extract && n.Strip == d.want.Strip {
 		return "", err
 	}
@@ -194,6 +194,9 @@ func (d *download) Apply(ctx context.Context) error {
 		return err
 	}
 	defer dir.Close()
+	if err := d.finishExchange(dir, base); err != nil {
+		return err
+	}
 	if err := d.checkReplaceable(dir, base); err != nil {
 		return err
 	}
@@ -251,9 +254,7 @@ func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) 
 	if err := dir.Chmod(part, d.mode()); err != nil {
 		return err
 	}
-	d.mu.Lock()
-	n, err := d.readNote()
-	d.mu.Unlock()
+	n, err := d.currentNote()
 	if err == nil && n == nil {
 		err = conffile.Keep(d.host, d.want.Path)
 	}

@@ -41,6 +41,8 @@ type note struct {
 	// Known means that the original file, or its absence, was recorded. Early agents did not do that.
 	Known   bool    `json:"known,omitempty"`
 	Entries []entry `json:"entries"`
+	// Exchange is set while the tree is being replaced.
+	Exchange *exchange `json:"exchange,omitempty"`
 }
 
 // entry is one file, directory or link; the name of the target itself is ".".
@@ -67,6 +69,14 @@ func notePath(of string) string {
 	return notesDir + "/" + hex.EncodeToString(sum[:12]) + ".json"
 }
 
+// currentNote returns the download's note, or nil if it has none.
+func (d *download) currentNote() (*note, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.readNote()
+}
+
+// readNote is currentNote for callers that hold the lock.
 func (d *download) readNote() (*note, error) {
 	if d.seen.note != nil {
 		return d.seen.note, nil

@@ -1,17 +1,77 @@
 package download
 
 import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/internal/errs"
 )
 
 // addedSuffix and eight random letters name the directory beside the target that keeps files added to an earlier tree.
 const addedSuffix = ".added-"
+
+// exchange records the replacement of a tree, so that it can be finished after a crash or an error.
+type exchange struct {
+	// Aside is the directory beside the target that holds first the new tree and then the old one. Its name is not a temporary one,
+	// which clean would delete.
+	Aside string `json:"aside"`
+	// Fingerprint is that of the new tree.
+	Fingerprint string `json:"fingerprint"`
+}
+
+// fingerprint returns a hash of the names, sizes, times and attributes in a tree.
+func fingerprint(dir *os.Root, name string) (string, error) {
+	entries, err := list(dir, name, nil)
+	sum := sha256.New()
+	for _, e := range entries {
+		fmt.Fprintf(sum, "%#v\n", e)
+	}
+	return hex.EncodeToString(sum.Sum(nil)), err
+}
+
+// beginExchange records an exchange, and moves the new tree to the name that it returns.
+func (d *download) beginExchange(dir *os.Root, fresh, base string, n note) (aside string, err error) {
+	n.Exchange = &exchange{Aside: base + addedSuffix + rand.Text()[:8]}
+	if n.Exchange.Fingerprint, err = fingerprint(dir, fresh); err != nil {
+		return "", err
+	}
+	if err := d.save(&n); err != nil {
+		return "", err
+	}
+	return n.Exchange.Aside, dir.Rename(fresh, n.Exchange.Aside)
+}
+
+// finishExchange disposes of the tree that a recorded exchange left beside the target, if any.
+func (d *download) finishExchange(dir *os.Root, base string) error {
+	n, err := d.currentNote()
+	if err != nil || n == nil || n.Exchange == nil {
+		return err
+	}
+	aside := n.Exchange.Aside
+	if sum, failed := fingerprint(dir, aside); failed == nil && sum == n.Exchange.Fingerprint {
+		// Half of the new tree would be taken for the old one, so it gets a temporary name first.
+		unused := tempName(base, "new")
+		err = errors.Join(dir.Rename(aside, unused), dir.RemoveAll(unused))
+	} else if _, failed := dir.Lstat(aside); !errors.Is(failed, fs.ErrNotExist) {
+		err = d.rescue(dir, aside, base, n.Entries)
+	}
+	if err != nil {
+		return errs.New(errs.Conflict, "cannot empty %s: %w", path.Join(path.Dir(d.want.Path), aside), err).
+			WithHint("move what you need from there to %s, and delete the rest", d.want.Path)
+	}
+	finished := *n
+	finished.Exchange = nil
+	return d.save(&finished)
+}
 
 // rescue empties a replaced tree without losing what others put into it. Paths that the manifest lists move to the new tree, and the
 // archive's own entries are deleted. If anything else is left, the old directory stays.

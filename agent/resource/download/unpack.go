@@ -19,7 +19,7 @@ import (
 // unpack extracts a verified archive into a new directory and atomically replaces the target with it. It returns the
 // archive's entries.
 func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (entries []entry, err error) {
-	fresh := "." + base + "." + rand.Text()[:8] + ".new"
+	fresh := tempName(base, "new")
 	if err := dir.Mkdir(fresh, 0o700); err != nil {
 		return nil, err
 	}
@@ -36,11 +36,14 @@ func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, 
 	return entries, dir.Remove(part)
 }
 
+// tempName returns a new name beside the target that clean recognizes.
+func tempName(base, extension string) string {
+	return "." + base + "." + rand.Text()[:8] + "." + extension
+}
+
 // replaceTree puts a new tree in the target's place.
 func (d *download) replaceTree(dir *os.Root, fresh, base string) error {
-	d.mu.Lock()
-	n, err := d.readNote()
-	d.mu.Unlock()
+	n, err := d.currentNote()
 	if err == nil && n == nil {
 		err = d.claim(dir, base)
 	}
@@ -50,18 +53,11 @@ func (d *download) replaceTree(dir *os.Root, fresh, base string) error {
 	if info, err := dir.Lstat(base); n == nil || err != nil || !info.IsDir() {
 		return swap(dir, fresh, base)
 	}
-	// The old tree must never have a temporary name, or a crash would let clean delete the files that were added to it.
-	old := base + addedSuffix + rand.Text()[:8]
-	if err := dir.Rename(fresh, old); err != nil {
-		return err
+	aside, err := d.beginExchange(dir, fresh, base, *n)
+	if err == nil {
+		err = swap(dir, aside, base)
 	}
-	if err := swap(dir, old, base); err != nil {
-		return err
-	}
-	if err := d.rescue(dir, old, base, n.Entries); err != nil {
-		return fmt.Errorf("cannot move the listed paths out of %s: %w", old, err)
-	}
-	return nil
+	return errors.Join(err, d.finishExchange(dir, base))
 }
 
 // claim records ownership before the directory is moved into place, because a directory without a note is never replaced.
@@ -114,7 +110,7 @@ func (d *download) archive(ctx context.Context, dir *os.Root, base, part string)
 	if kind != "xz" && kind != "zstd" {
 		return f, kind, nil
 	}
-	plain := "." + base + "." + rand.Text()[:8] + ".tar"
+	plain := tempName(base, "tar")
 	out, err := dir.OpenFile(plain, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, "", errors.Join(err, f.Close())
