@@ -38,6 +38,10 @@ var faults = []fault{
 	{"slow messages", func(m *member, _ *rand.Rand) func() {
 		return m.net.inject(linkFault{applies: func(from, _ netip.Addr) bool { return from == m.address }, delay: 2 * time.Second})
 	}},
+	{"late messages to servers", func(m *member, _ *rand.Rand) func() {
+		// Forwarded commands arrive after their senders have given up.
+		return m.net.inject(linkFault{applies: func(from, to netip.Addr) bool { return from == m.address && m.isServer(to) }, delay: 14 * time.Second})
+	}},
 	{"connection resets", func(m *member, _ *rand.Rand) func() {
 		return m.net.inject(linkFault{applies: func(_, _ netip.Addr) bool { return true }, resets: 0.03})
 	}},
