@@ -27,27 +27,36 @@ func saveAdmin(dir, name, address string, c server.Credentials, s cli.Streams) e
 		}
 	}
 	// The directory gets its own context file with relative paths, so that it can be copied elsewhere.
-	if err := contexts.Set(filepath.Join(dir, "config.yaml"), adminContext("", name, address), true); err != nil {
+	own := contexts.Context{Name: name, Servers: []string{address}, CAFile: "ca.pem", Certificate: "cert.pem", Key: "key.pem"}
+	if err := contexts.Set(filepath.Join(dir, "config.yaml"), own, true); err != nil {
 		return err
 	}
 	useAdmin(dir, name, address, s)
 	return nil
 }
 
-func adminContext(dir, name, address string) contexts.Context {
-	return contexts.Context{
-		Name: name, Servers: []string{address},
-		CAFile: filepath.Join(dir, "ca.pem"), Certificate: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
+// useAdmin makes the credentials in dir the current context. A failure is only a warning, because a service may have no home.
+func useAdmin(dir, name, address string, s cli.Streams) {
+	if err := selectAdmin(dir, name, address); err != nil {
+		fmt.Fprintf(s.Err, "cannot save a context for this cluster (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
 	}
 }
 
-// useAdmin makes the credentials in dir the current context. A failure is only a warning, because a service may have no home.
-func useAdmin(dir, name, address string, s cli.Streams) {
-	path, err := contexts.DefaultPath()
-	if err == nil {
-		err = contexts.Set(path, adminContext(dir, name, address), true)
-	}
+func selectAdmin(dir, name, address string) error {
+	own, err := contexts.Load(filepath.Join(dir, "config.yaml"))
 	if err != nil {
-		fmt.Fprintf(s.Err, "cannot save a context for this cluster (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
+		return err
 	}
+	// `server admin` may have replaced the first credentials. The first release wrote no config.yaml.
+	certificate, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	if latest := own.Find(own.Current); latest != nil {
+		certificate, key = latest.Path(latest.Certificate), latest.Path(latest.Key)
+	}
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return err
+	}
+	return contexts.Set(path, contexts.Context{
+		Name: name, Servers: []string{address}, CAFile: filepath.Join(dir, "ca.pem"), Certificate: certificate, Key: key,
+	}, true)
 }
