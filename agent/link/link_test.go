@@ -217,12 +217,18 @@ func TestReportSurvivesServer(t *testing.T) {
 	}
 }
 
-func TestOtherServerIsFound(t *testing.T) {
-	a := agenttest.New(t, nil)
-	b := agenttest.New(t, a.Authority)
+// startWithTwoServers starts a machine that joins at a, and learns of b there.
+func startWithTwoServers(t *testing.T) (a, b *agenttest.Server) {
+	a = agenttest.New(t, nil)
+	b = agenttest.New(t, a.Authority)
 	a.Trust.Endpoints = []string{a.Addr, b.Addr}
 	b.Trust = a.Trust
 	start(t, newMachine(t, a))
+	return a, b
+}
+
+func TestOtherServerIsFound(t *testing.T) {
+	a, b := startWithTwoServers(t)
 	var next *agenttest.Server
 	select {
 	case <-a.Sessions:
@@ -240,11 +246,7 @@ func TestOtherServerIsFound(t *testing.T) {
 }
 
 func TestServerThatEndedTheSessionIsTriedLast(t *testing.T) {
-	a := agenttest.New(t, nil)
-	b := agenttest.New(t, a.Authority)
-	a.Trust.Endpoints = []string{a.Addr, b.Addr}
-	b.Trust = a.Trust
-	start(t, newMachine(t, a))
+	a, b := startWithTwoServers(t)
 	for _, next := range []*agenttest.Server{a, b, a, b} {
 		session(t, next).End(errs.New(errs.Unavailable, "no leader"))
 	}
