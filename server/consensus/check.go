@@ -15,11 +15,11 @@ import (
 
 // check reads everything that Raft will need. Raft would panic on an unreadable entry, and silently fall back to an older snapshot.
 func (s *storage) check(dir string) error {
-	index, err := s.checkSnapshot(filepath.Join(dir, "snapshots"))
+	snapshot, err := s.checkSnapshot(filepath.Join(dir, "snapshots"))
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(dir, logFile)
+	index, path := snapshot.Index, filepath.Join(dir, logFile)
 	return guarded("read the Raft log", path, func() error {
 		first, err := s.logs.FirstIndex()
 		if err != nil {
@@ -42,17 +42,17 @@ func (s *storage) check(dir string) error {
 				return fmt.Errorf("entry %d fails its check", i)
 			}
 		}
-		return nil
+		// A crash may have interrupted the installation of the snapshot.
+		return s.dropSuperseded(index, snapshot.Term)
 	})
 }
 
-// checkSnapshot reads the newest snapshot whole and returns its log index, 0 if there is none.
-func (s *storage) checkSnapshot(dir string) (uint64, error) {
+// checkSnapshot reads the newest snapshot whole and returns its metadata, which is zero if there is none.
+func (s *storage) checkSnapshot(dir string) (newest raft.SnapshotMeta, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return 0, diskError("read the snapshots", err)
+		return newest, diskError("read the snapshots", err)
 	}
-	var newest raft.SnapshotMeta
 	for _, e := range entries {
 		if !e.IsDir() || strings.HasSuffix(e.Name(), ".tmp") {
 			continue
@@ -64,25 +64,25 @@ func (s *storage) checkSnapshot(dir string) (uint64, error) {
 			err = json.Unmarshal(data, &meta)
 		}
 		if err != nil {
-			return 0, badSnapshot(path, err)
+			return newest, badSnapshot(path, err)
 		}
 		if meta.Index > newest.Index || meta.Index == newest.Index && meta.Term > newest.Term {
 			newest = meta
 		}
 	}
 	if newest.ID == "" {
-		return 0, nil
+		return newest, nil
 	}
 	path := filepath.Join(dir, newest.ID)
 	_, contents, err := s.snapshots.Open(newest.ID)
 	if err != nil {
-		return 0, badSnapshot(path, err)
+		return newest, badSnapshot(path, err)
 	}
 	defer contents.Close()
 	if _, _, err := state.Verify(contents); err != nil {
-		return 0, badSnapshot(path, err)
+		return newest, badSnapshot(path, err)
 	}
-	return newest.Index, nil
+	return newest, nil
 }
 
 func badSnapshot(path string, err error) *errs.Error {

@@ -150,7 +150,7 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	if err != nil {
 		return diskError("write the snapshot", err)
 	}
-	if err := (stored{s, &d.storage.logs.snapshotLevel}).Persist(sink); err != nil {
+	if err := (stored{snapshot: s, level: &d.storage.logs.snapshotLevel}).Persist(sink); err != nil {
 		return diskError("write the snapshot", err)
 	}
 	if last == 0 {

@@ -2,22 +2,41 @@ package consensus
 
 import "github.com/hashicorp/raft"
 
-// heartbeatGate limits Raft's fast path to heartbeats that change neither the term nor the role. That path runs beside Raft's main loop,
-// and Shutdown does not wait for it. A term stored there could overwrite a newer one, or find the store closed, which panics.
+// heartbeatGate replaces Raft's fast path for heartbeats. That path changes the term and the role beside the main loop, which can make
+// logs diverge (hashicorp/raft issue 695). The gate only reads them, and still answers while the main loop waits for the disk.
 type heartbeatGate struct {
 	*relay
 	node *Node
+	// answered holds a heartbeat that the main loop has yet to hear of.
+	answered chan any
 }
+
+func newHeartbeatGate(n *Node) heartbeatGate { return heartbeatGate{n.transport, n, make(chan any, 1)} }
 
 // SetHeartbeatHandler implements raft.Transport.
-func (g heartbeatGate) SetHeartbeatHandler(fastPath func(raft.RPC)) {
-	g.relay.SetHeartbeatHandler(func(rpc raft.RPC) { g.route(rpc, fastPath) })
+func (g heartbeatGate) SetHeartbeatHandler(func(raft.RPC)) { g.relay.SetHeartbeatHandler(g.route) }
+
+func (g heartbeatGate) route(rpc raft.RPC) {
+	term := rpc.Command.(*raft.AppendEntriesRequest).Term
+	if r := g.node.raft.Load(); r == nil || r.CurrentTerm() != term || r.State() != raft.Follower {
+		g.deliver(g.node.ctx, rpc)
+		return
+	}
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: ownHeader, Term: term, Success: true}, nil)
+	select {
+	case g.answered <- rpc.Command:
+	default:
+	}
 }
 
-func (g heartbeatGate) route(rpc raft.RPC, fastPath func(raft.RPC)) {
-	if r := g.node.raft.Load(); r != nil && r.CurrentTerm() == rpc.Command.(*raft.AppendEntriesRequest).Term && r.State() == raft.Follower {
-		fastPath(rpc)
-	} else {
-		g.deliver(g.node.ctx, rpc)
+// run passes answered heartbeats to the main loop until the node closes.
+func (g heartbeatGate) run() {
+	for {
+		select {
+		case <-g.node.ctx.Done():
+			return
+		case request := <-g.answered:
+			g.inject(g.node.ctx, request)
+		}
 	}
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestHeartbeatOfANewTermGoesThroughTheMainLoop(t *testing.T) {
-	g := heartbeatGate{&relay{inbox: make(chan raft.RPC, 2), synced: new(overlap).wait}, &Node{ctx: t.Context()}}
-	g.node.raft.Store(new(raft.Raft)) // a follower in term 0
-	for term, wantFast := range []bool{true, false} {
-		fast := false
-		g.route(raft.RPC{Command: &raft.AppendEntriesRequest{Term: uint64(term)}}, func(raft.RPC) { fast = true })
-		if queued := len(g.inbox) > 0; fast != wantFast || queued == wantFast {
-			t.Errorf("term %d: fast path %t, main loop %t", term, fast, queued)
+func TestOnlyTheMainLoopAnswersAHeartbeatOfANewTerm(t *testing.T) {
+	for term, wantAnswer := range []bool{true, false} {
+		g := newHeartbeatGate(&Node{ctx: t.Context(), transport: &relay{inbox: make(chan raft.RPC, 1), synced: new(overlap).wait}})
+		g.node.raft.Store(new(raft.Raft)) // a follower in term 0
+		responses := make(chan raft.RPCResponse, 1)
+		g.route(raft.RPC{Command: &raft.AppendEntriesRequest{Term: uint64(term)}, RespChan: responses})
+		if answered := len(responses) > 0; answered != wantAnswer || len(g.inbox)+len(g.answered) != 1 {
+			t.Errorf("term %d: answered %t, and %d requests for the main loop", term, answered, len(g.inbox)+len(g.answered))
 		}
 	}
 }

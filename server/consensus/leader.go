@@ -58,7 +58,11 @@ func (l *leading) gain() {
 	l.node.config.Logger.Info("this member leads", "member", l.node.config.Name)
 	l.node.background.Go(func() {
 		// The barrier commits an entry of the new term, and with it those of former leaders.
-		if err := l.node.await(term, l.node.raft.Load().Barrier(0)); err != nil {
+		barrier := func() error { return l.node.await(term, l.node.raft.Load().Barrier(0)) }
+		if err := afterOldTransfer(term, barrier); err != nil {
+			if err == errStuckTransfer {
+				l.node.stop(err)
+			}
 			return
 		}
 		l.mu.Lock()
@@ -68,6 +72,23 @@ func (l *leading) gain() {
 			l.broadcast()
 		}
 	})
+}
+
+// transferLimit exceeds the time for which a transfer of an earlier term can be waiting for the network.
+const transferLimit = 4 * rpcTimeout
+
+var errStuckTransfer = errs.New(errs.Internal, "this server cannot lead, because Raft is stuck in an earlier transfer of leadership").
+	WithHint("start it again; nothing was lost")
+
+// afterOldTransfer repeats a write that Raft refuses because a transfer of an earlier term has not ended. In raft v1.7.3 that transfer
+// may never end (hashicorp/raft issue 696), and the member would lead without accepting any write.
+func afterOldTransfer(term context.Context, write func() error) (err error) {
+	ctx, cancel := context.WithTimeout(term, transferLimit)
+	defer cancel()
+	if poll(ctx, maxRetryDelay, func() bool { err = write(); return err != raft.ErrLeadershipTransferInProgress }) || term.Err() != nil {
+		return err
+	}
+	return errStuckTransfer
 }
 
 func (l *leading) lose() {

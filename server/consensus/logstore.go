@@ -43,6 +43,7 @@ func openLogStore(dir string) (*logStore, error) {
 		return nil, err
 	}
 	l := &logStore{bolt: bolt, journalPath: filepath.Join(dir, journalFile)}
+	l.overlap.fatal = func(error) {}
 	l.recent.Store(new([]*raft.Log))
 	if err := guarded("recover the Raft log", l.journalPath, l.recover); err != nil {
 		return nil, errors.Join(err, bolt.Close())
@@ -121,7 +122,25 @@ func (l *logStore) storeInBolt(entries []*raft.Log) error {
 	if err := l.checkpoint(); err != nil {
 		return err
 	}
-	return l.bolt.StoreLogs(entries)
+	return l.changeBolt(func() error { return l.bolt.StoreLogs(entries) })
+}
+
+// changeBolt runs a write. If the last sync of a transaction fails, bolt returns an error but keeps the change. Raft would then be wrong
+// about its own log, so the member stops. It reads the log as it is when it starts again.
+func (l *logStore) changeBolt(write func() error) error {
+	before := l.boltRange()
+	err := write()
+	if err != nil && l.boltRange() != before {
+		return l.overlap.abandon(diskError("sync the Raft log", err))
+	}
+	return err
+}
+
+func (l *logStore) boltRange() [2]uint64 {
+	// These fail only on a closed file.
+	first, _ := l.bolt.FirstIndex()
+	last, _ := l.bolt.LastIndex()
+	return [2]uint64{first, last}
 }
 
 // checkpoint moves the journal's entries to bolt.
@@ -130,7 +149,7 @@ func (l *logStore) checkpoint() error {
 		return err
 	}
 	if recent := *l.recent.Load(); len(recent) > 0 {
-		if err := l.bolt.StoreLogs(recent); err != nil {
+		if err := l.changeBolt(func() error { return l.bolt.StoreLogs(recent) }); err != nil {
 			return err
 		}
 		l.recent.Store(new([]*raft.Log))
@@ -145,7 +164,7 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 	if err := l.checkpoint(); err != nil {
 		return err
 	}
-	return l.bolt.DeleteRange(first, last)
+	return l.changeBolt(func() error { return l.bolt.DeleteRange(first, last) })
 }
 
 // GetLog implements raft.LogStore.

@@ -24,7 +24,11 @@ type Node struct {
 	raft      atomic.Pointer[raft.Raft]
 	leading   *leading
 	restoring atomic.Bool
-	restores  atomic.Uint64
+	// restores counts the snapshots that have replaced the state.
+	restores atomic.Uint64
+	// snapshotting is held while a snapshot is taken or installed. Raft would do both at once, and then treat whichever ends last as its
+	// newest.
+	snapshotting latch
 	// appliedBytes is the size of the entries applied since the log was last compacted by size.
 	appliedBytes atomic.Uint64
 	// resigning is set while a leader with a full disk looks for a successor.
@@ -50,7 +54,7 @@ func Open(c Config) (*Node, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	n := &Node{config: c}
+	n := &Node{config: c, snapshotting: newLatch()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	storage, err := openStorage(c.DataDir, c.MinFree, newLogger(c.Logger, "storage"))
 	if err != nil {
@@ -92,7 +96,8 @@ func (n *Node) start() error {
 	n.reads, n.verifiedReads = make(readRounds), make(readRounds)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
-	r, err := raft.NewRaft(conf, raftFSM{c.FSM, &n.restores, &n.appliedBytes, &n.storage.logs.snapshotLevel}, n.storage.cache, n.storage.votes, n.storage.snapshots, heartbeatGate{n.transport, n})
+	heartbeats := newHeartbeatGate(n)
+	r, err := raft.NewRaft(conf, raftFSM{n}, n.storage.cache, n.storage.votes, n.storage.snapshots, heartbeats)
 	if err != nil {
 		_ = n.transport.Close()
 		if stopped := c.FSM.Stopped(); stopped != nil {
@@ -112,7 +117,8 @@ func (n *Node) start() error {
 	})
 	r.RegisterObserver(observer)
 	n.background.Go(func() { n.leading.trackChanges(notify, observed) })
-	n.background.Go(func() { n.transport.run(n.ctx, network.Consumer()) })
+	n.background.Go(func() { n.transport.run(n.ctx, network.Consumer(), n.receive) })
+	n.background.Go(heartbeats.run)
 	n.background.Go(n.proposer.run)
 	n.background.Go(n.forwarder.run)
 	n.background.Go(func() { n.serveReads(n.reads, false) })

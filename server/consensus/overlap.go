@@ -15,7 +15,7 @@ import (
 type overlap struct {
 	// allowed reports whether this member leads and cannot commit alone. If it is nil, no sync is overlapped.
 	allowed func() bool
-	// fatal stops the member when an overlapped sync fails, because Raft cannot take the entry back.
+	// fatal stops the member when a sync fails after its write has taken effect, which Raft cannot take back.
 	fatal  func(error)
 	latest atomic.Pointer[backgroundSync]
 }
@@ -40,6 +40,15 @@ func (o *overlap) run(entries []*raft.Log, sync func() error) error {
 		}
 	}()
 	return nil
+}
+
+// abandon stops the member and makes every later wait fail. It returns the cause.
+func (o *overlap) abandon(cause error) error {
+	s := &backgroundSync{done: make(chan struct{}), err: cause}
+	close(s.done)
+	o.latest.Store(s)
+	o.fatal(cause)
+	return cause
 }
 
 // wait returns when all entries that were stored before the call are durable. Once a sync has failed, it always fails.

@@ -79,3 +79,19 @@ func TestOnlyALeadersCommandsAreOverlapped(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedWriteThatTookEffectStopsTheMember(t *testing.T) {
+	l, err := openLogStore(t.TempDir())
+	must(t, err)
+	defer l.Close()
+	var fatal error
+	l.overlap.fatal = func(err error) { fatal = err }
+	must(t, l.StoreLogs([]*raft.Log{{Index: 1}, {Index: 2}}))
+	if l.changeBolt(func() error { return syscall.ENOSPC }) == nil || fatal != nil {
+		t.Errorf("a failure that changed nothing stopped the member with %v", fatal)
+	}
+	_ = l.changeBolt(func() error { return errors.Join(l.bolt.DeleteRange(2, 2), syscall.EIO) })
+	if err := l.StoreLogs([]*raft.Log{{Index: 3}}); !errors.Is(fatal, syscall.EIO) || err == nil {
+		t.Errorf("the member stopped with %v, and the next write returned %v", fatal, err)
+	}
+}

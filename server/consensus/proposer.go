@@ -51,12 +51,12 @@ type proposer struct {
 	send   sender
 	queue  chan *proposal
 	queued atomic.Int64
-	// busy holds a token while a batch is in flight or the proposer is on hold.
-	busy chan struct{}
+	// busy is held while a batch is in flight, or to keep further ones back.
+	busy latch
 }
 
 func newProposer(n *Node, send sender) *proposer {
-	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: make(chan struct{}, 1)}
+	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: newLatch()}
 }
 
 // submit commits the requests and returns their results. It passes Raft's errors on unwrapped.
@@ -100,15 +100,14 @@ func (p *proposer) run() {
 			case next = <-p.queue:
 			}
 		}
-		release, err := p.hold(p.node.ctx)
-		if err != nil {
+		if p.busy.lock(p.node.ctx) != nil {
 			return
 		}
 		var batch []*proposal
 		if batch, next = p.fill(next); len(batch) > 0 {
 			p.commit(batch)
 		}
-		release()
+		p.busy.unlock()
 	}
 }
 
@@ -130,18 +129,6 @@ func (p *proposer) fill(one *proposal) (batch []*proposal, next *proposal) {
 		}
 	}
 	return batch, nil
-}
-
-// hold waits for the batch in flight, and keeps further ones back until release is called.
-func (p *proposer) hold(ctx context.Context) (release func(), err error) {
-	select {
-	case p.busy <- struct{}{}:
-		return func() { <-p.busy }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-p.node.ctx.Done():
-		return nil, raft.ErrRaftShutdown
-	}
 }
 
 // commit sends a batch and gives each proposal its results.

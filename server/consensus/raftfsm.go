@@ -12,42 +12,40 @@ import (
 )
 
 // raftFSM is the FSM as Raft calls it.
-type raftFSM struct {
-	fsm *fsm.FSM
-	// restores counts the snapshots that replaced the state, and appliedBytes the data of entries.
-	restores, appliedBytes *atomic.Uint64
-	// snapshotLevel is set to the feature level of each snapshot that is on disk.
-	snapshotLevel *atomic.Uint32
-}
+type raftFSM struct{ *Node }
 
 // Apply returns a []fsm.Result, which is nil if the FSM has stopped.
 func (f raftFSM) Apply(entry *raft.Log) any {
 	if !intact(entry) {
-		f.fsm.Stop(errs.New(errs.Internal, "log entry %d fails its check", entry.Index).
+		f.config.FSM.Stop(errs.New(errs.Internal, "log entry %d fails its check", entry.Index).
 			WithHint("remove this member from the cluster, delete its data directory and let it join again"))
 		return []fsm.Result(nil)
 	}
 	f.appliedBytes.Add(uint64(len(entry.Data)))
-	return f.fsm.Apply(entry.Index, entry.Data)
+	return f.config.FSM.Apply(entry.Index, entry.Data)
 }
 
 func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
-	s, err := f.fsm.Snapshot()
+	s, err := f.config.FSM.Snapshot()
 	if err != nil {
 		return nil, err
 	}
-	return stored{s, f.snapshotLevel}, nil
+	// Waiting would block the goroutine that the other snapshot needs.
+	if !f.snapshotting.tryLock() {
+		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
+	}
+	return stored{s, &f.storage.logs.snapshotLevel, f.snapshotting.unlock}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	f.restores.Add(1)
-	if err := f.fsm.Restore(r); err != nil {
+	if err := f.config.FSM.Restore(r); err != nil {
 		return err
 	}
-	s, err := f.fsm.Snapshot()
+	s, err := f.config.FSM.Snapshot()
 	if err == nil {
-		f.snapshotLevel.Store(s.FeatureLevel())
+		f.storage.logs.snapshotLevel.Store(s.FeatureLevel())
 	}
 	return err
 }
@@ -55,7 +53,9 @@ func (f raftFSM) Restore(r io.ReadCloser) error {
 // stored implements raft.FSMSnapshot.
 type stored struct {
 	snapshot *state.Snapshot
-	level    *atomic.Uint32
+	// level is set to the snapshot's feature level once it is on disk.
+	level   *atomic.Uint32
+	release func()
 }
 
 func (s stored) Persist(sink raft.SnapshotSink) error {
@@ -70,4 +70,4 @@ func (s stored) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-func (stored) Release() {}
+func (s stored) Release() { s.release() }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"io"
 	"sync"
 	"sync/atomic"
 
@@ -12,6 +13,9 @@ import (
 
 // maxCommitNotices bounds the notices that wait for Raft. Further ones are dropped, which only costs a commitTimeout.
 const maxCommitNotices = 16
+
+// ownHeader begins the messages that this package makes in place of Raft.
+var ownHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // relay sits between Raft and its network transport. It adds what hashicorp/raft has no API for: telling a follower of a
 // commit, starting an election, and knowing which followers answered a recent request. See docs/adr/0011-raft-additions.md.
@@ -48,9 +52,9 @@ func (r *relay) noteCommit(p *memberv1.LogPosition) {
 	}
 }
 
-// run passes incoming requests to Raft until ctx ends. Once an entry that is known to be committed has arrived, it adds the
+// run passes incoming requests to receive until ctx ends. Once an entry that is known to be committed has arrived, it gives Raft the
 // empty AppendEntries request that the leader would send after commitTimeout. Raft checks its index and term as usual.
-func (r *relay) run(ctx context.Context, incoming <-chan raft.RPC) {
+func (r *relay) run(ctx context.Context, incoming <-chan raft.RPC, receive func(raft.RPC)) {
 	var commit *memberv1.LogPosition
 	last := &raft.AppendEntriesRequest{}
 	for {
@@ -61,7 +65,7 @@ func (r *relay) run(ctx context.Context, incoming <-chan raft.RPC) {
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 				last = req
 			}
-			r.deliver(ctx, rpc)
+			receive(rpc)
 		case p := <-r.commits:
 			if p.GetIndex() > commit.GetIndex() {
 				commit = p
@@ -80,12 +84,24 @@ func (r *relay) run(ctx context.Context, incoming <-chan raft.RPC) {
 
 // campaign starts an election as a leadership transfer does, so that other members vote without waiting for their timeouts.
 func (r *relay) campaign(ctx context.Context) {
-	r.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}})
+	r.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: ownHeader})
 }
 
 // inject gives Raft a request whose response nobody reads.
 func (r *relay) inject(ctx context.Context, request any) {
 	r.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+}
+
+// ask gives Raft a request and waits for its response.
+func (r *relay) ask(ctx context.Context, request any, body io.Reader) raft.RPCResponse {
+	response := make(chan raft.RPCResponse, 1)
+	r.deliver(ctx, raft.RPC{Command: request, Reader: body, RespChan: response})
+	select {
+	case answer := <-response:
+		return answer
+	case <-ctx.Done():
+		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
+	}
 }
 
 func (r *relay) deliver(ctx context.Context, rpc raft.RPC) {

@@ -12,7 +12,7 @@ import (
 func TestCommitNoticeFollowsItsEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, incoming := newRelay(nil, nil, new(overlap).wait), make(chan raft.RPC)
-		go r.run(t.Context(), incoming)
+		go r.run(t.Context(), incoming, func(rpc raft.RPC) { r.deliver(t.Context(), rpc) })
 		r.noteCommit(&memberv1.LogPosition{Index: 7, Term: 3})
 		synctest.Wait()
 		// The same index in another term, an earlier entry, and then the committed one.

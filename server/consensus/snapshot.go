@@ -110,11 +110,12 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 
 // replace restores the snapshot in the file. It holds back writes, which would otherwise be acknowledged and then lost.
 func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event, error) {
-	release, err := n.proposer.hold(ctx)
-	if err != nil {
-		return nil, raftError("restore the snapshot", err)
+	for _, l := range []latch{n.proposer.busy, n.snapshotting} {
+		if err := l.lock(ctx); err != nil {
+			return nil, raftError("restore the snapshot", err)
+		}
+		defer l.unlock()
 	}
-	defer release()
 	// Leadership may have changed during the upload.
 	if err := n.VerifyLeader(ctx); err != nil {
 		return nil, err

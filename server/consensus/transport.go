@@ -28,6 +28,35 @@ func (a address) String() string { return string(a) }
 // Addr is the address that others use, not the one that the listener is bound to.
 func (s *streams) Addr() net.Addr { return address(s.node.config.Address) }
 
+func (s *streams) Accept() (net.Conn, error) {
+	conn, err := s.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &inbound{Conn: conn}, nil
+}
+
+// inbound is an accepted connection, which may be idle between requests but not within one. Raft's main loop reads a snapshot straight
+// from it, and cannot vote while it waits for a leader that has died halfway.
+type inbound struct {
+	net.Conn
+	inRequest bool
+}
+
+func (c *inbound) Read(p []byte) (int, error) {
+	if !c.inRequest {
+		c.inRequest = true
+		return c.Conn.Read(p)
+	}
+	defer time.AfterFunc(rpcTimeout, func() { _ = c.Close() }).Stop()
+	return c.Conn.Read(p)
+}
+
+func (c *inbound) Write(p []byte) (int, error) {
+	c.inRequest = false
+	return c.Conn.Write(p)
+}
+
 func (s *streams) Dial(target raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.node.ctx, timeout)
 	defer cancel()
