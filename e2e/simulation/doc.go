@@ -6,6 +6,7 @@
 //   - No machine is launched twice, and no machine that nobody disturbed is terminated.
 //   - No healthy machine is interrupted while its pool's budget is used up.
 //   - No command of a workflow runs twice.
+//   - No server's state goes back while it runs, and all apply the same requests at the same positions of the log.
 //   - No address has two PTR records, and no server's zone serial goes back while it runs.
 //
 // After each storm the cloud has exactly the machines that were asked for, all run the last acknowledged version, every server has

@@ -40,6 +40,29 @@ func (m *member) checkZones(before, after *zone.Set) {
 	}
 }
 
+// checkHistory follows the state of one process until it has ended.
+func (m *member) checkHistory(store *state.Store, ended <-chan struct{}) {
+	for seen := uint64(0); ; {
+		changed, s := store.Watch(), store.Read()
+		if s.Version().GetIndex() < seen {
+			m.violation("the state of %s went back from %d to %v", m.config.Name, seen, s.Version())
+		}
+		for e := range s.Events(seen) {
+			at := [2]uint64{e.GetVersion().GetIndex(), uint64(e.GetVersion().GetSub())}
+			if first := m.history[at]; first != nil && first.GetRequestId() != e.GetRequestId() {
+				m.violation("%s has applied %v instead of %v", m.config.Name, e, first)
+			}
+			m.history[at] = e
+		}
+		select {
+		case <-changed:
+			seen = s.Version().GetIndex()
+		case <-ended:
+			return
+		}
+	}
+}
+
 // converged returns what keeps the world from being as the operator asked, or nil.
 func (w *world) converged() error {
 	s := w.state()

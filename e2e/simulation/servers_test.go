@@ -146,8 +146,9 @@ func (m *member) stop() {
 func (m *member) adjustRaft(c *consensus.Config) {
 	m.store = c.Store
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout, c.CommitInterval = raftTimeout, raftTimeout, raftTimeout, raftTimeout/6
-	// A server that was away for a few minutes needs a snapshot.
-	c.SnapshotThreshold = 128
+	// A server that was away for a few minutes needs a snapshot, and with most seeds much sooner.
+	c.SnapshotThreshold = []uint64{128, 16, 2}[*seed%3]
+	go m.checkHistory(c.Store, m.ended)
 }
 
 // kill crashes the server. Goroutines cannot be killed, so they lose their network and stop in an orderly way, and the next start

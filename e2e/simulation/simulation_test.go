@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
@@ -51,6 +52,8 @@ type world struct {
 	diskFaults map[*diskFault]bool
 	machines   map[string]*machine
 	counts     map[string]int
+	// history has the events that any server has applied, by their position in the log.
+	history map[[2]uint64]*provisionrv1.Event
 }
 
 // TestSimulation makes one run. A second in the same process would depend on the first, through caches and lazy initialization.
@@ -88,8 +91,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 	log, err := os.CreateTemp("", fmt.Sprintf("simulation-%d-*.log", seed))
 	w := &world{
 		t: t, log: slog.New(slog.NewTextHandler(log, nil)), machines: map[string]*machine{}, counts: map[string]int{},
-		diskFaults: map[*diskFault]bool{},
-		net:        &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
+		diskFaults: map[*diskFault]bool{}, history: map[[2]uint64]*provisionrv1.Event{},
+		net: &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
 		pools: map[string]*pool{
 			busyPool:   {size: *poolSize, budget: max(2, *poolSize/10), interrupted: map[*machine]int{}},
 			steadyPool: {size: 3, budget: 1, interrupted: map[*machine]int{}},
