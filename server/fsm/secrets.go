@@ -25,7 +25,11 @@ const (
 func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	wanted := c.GetSecret()
 	name := wanted.GetMetadata().GetName()
-	present, last := a.Secret(name), a.LastSecret(name).GetRevision()
+	present := a.Secret(name)
+	last := present.GetRevision()
+	if present == nil {
+		last = a.LastSecret(name).GetRevision()
+	}
 	what, m, err := a.merge("secret", wanted.GetMetadata(), present.GetMetadata(), clip(c.GetUid(), maxName), false)
 	if err != nil {
 		return err

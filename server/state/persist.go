@@ -95,7 +95,6 @@ func Verify(r io.Reader) (*provisionrv1.Version, *provisionrv1.Cluster, error) {
 func load(tx *Tx, r io.Reader) error {
 	in := bufio.NewReaderSize(r, 1<<16)
 	options := protodelim.UnmarshalOptions{MaxSize: maxRecord}
-	var m meta
 	for n := uint64(0); ; n++ {
 		record := &raftlogv1.SnapshotRecord{}
 		if err := options.UnmarshalFrom(in, record); err != nil {
@@ -108,7 +107,7 @@ func load(tx *Tx, r io.Reader) error {
 		case n == 0 && header.GetFormat() != snapshotFormat:
 			return fmt.Errorf("cannot read snapshot format %d: this version reads format %d", header.GetFormat(), snapshotFormat)
 		case n == 0:
-			m.version = header.GetVersion()
+			tx.SetVersion(header.GetVersion())
 			continue
 		case header != nil:
 			return fmt.Errorf("%w: a second header is record %d", ErrTorn, n)
@@ -122,15 +121,14 @@ func load(tx *Tx, r io.Reader) error {
 			}
 			break
 		}
-		if err := loadRow(tx, &m, record); err != nil {
+		if err := loadRow(tx, record); err != nil {
 			return err
 		}
 	}
-	tx.meta = m
 	return tx.rebuildNames()
 }
 
-func loadRow(tx *Tx, m *meta, record *raftlogv1.SnapshotRecord) error {
+func loadRow(tx *Tx, record *raftlogv1.SnapshotRecord) error {
 	switch row := record.GetRow().(type) {
 	case *raftlogv1.SnapshotRecord_Cluster:
 		tx.PutCluster(row.Cluster)
@@ -145,29 +143,23 @@ func loadRow(tx *Tx, m *meta, record *raftlogv1.SnapshotRecord) error {
 	case *raftlogv1.SnapshotRecord_Revocation:
 		tx.insert(TableRevocations, row.Revocation)
 	case *raftlogv1.SnapshotRecord_AppliedRequest:
-		tx.insert(tableApplied, row.AppliedRequest)
-		m.applied++
+		tx.RememberRequest(row.AppliedRequest)
 	case *raftlogv1.SnapshotRecord_Object:
-		return loadObject(tx, m, row.Object)
+		return loadObject(tx, row.Object)
 	default:
 		return fmt.Errorf("cannot read a snapshot record of an unknown kind: a newer version of this server wrote it")
 	}
 	return tx.err
 }
 
-func loadObject(tx *Tx, m *meta, o *provisionrv1.Object) error {
+func loadObject(tx *Tx, o *provisionrv1.Object) error {
 	switch o.GetKind().(type) {
 	case *provisionrv1.Object_Event:
-		tx.insert(TableEvents, o.GetEvent())
-		m.events++
-		// Continue the numbering within the last log index, so that event versions stay unique.
-		if v := o.GetEvent().GetVersion(); v.GetIndex() >= m.eventIndex {
-			m.eventIndex, m.eventSub = v.GetIndex(), v.GetSub()+1
-		}
-		return tx.err
+		tx.meta.events = append(tx.meta.events, o.GetEvent())
+		return nil
 	case *provisionrv1.Object_Machine:
 		tx.insert(TableMachines, o.GetMachine())
-		m.machines++
+		tx.meta.machines++
 		return tx.err
 	}
 	row := RowOf(o)
@@ -221,7 +213,7 @@ func (s *Snapshot) records() iter.Seq[*raftlogv1.SnapshotRecord] {
 				return
 			}
 		}
-		for a := range scan[*raftlogv1.AppliedRequest](s, tableApplied, "version", nil) {
+		for _, a := range s.meta.applied {
 			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_AppliedRequest{AppliedRequest: a}}) {
 				return
 			}

@@ -159,19 +159,6 @@ func (s *Snapshot) ProofsBy(observer string) iter.Seq[*provisionrv1.Proof] {
 	return scan[*provisionrv1.Proof](s, TableProofs, "observer", key(observer))
 }
 
-// Events yields the events after a log index, oldest first. After 0 yields all; any other index is one of the present
-// incarnation.
-func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
-	if after == 0 {
-		return scan[*provisionrv1.Event](s, TableEvents, idIndex, nil)
-	}
-	start := &provisionrv1.Version{Incarnation: s.Version().GetIncarnation(), Index: after + 1}
-	if after+1 == 0 {
-		return func(func(*provisionrv1.Event) bool) {}
-	}
-	return from[*provisionrv1.Event](s, TableEvents, idIndex, versionKey(start))
-}
-
 // NameOwner returns the owner of a name in a zone (by the zone's object name), or nil.
 func (s *Snapshot) NameOwner(zone, name string) *NameOwner {
 	if claimed := s.claimedName(zone, name); claimed != nil {
@@ -186,11 +173,6 @@ func (s *Snapshot) NameOwner(zone, name string) *NameOwner {
 // claimedName returns the owner of a name in a zone, unless that is a static record of the zone.
 func (s *Snapshot) claimedName(zone, name string) *NameOwner {
 	return get[*NameOwner](s, tableNames, key(zone, name))
-}
-
-// AppliedRequest returns the remembered result of a request, or nil.
-func (s *Snapshot) AppliedRequest(id string) *raftlogv1.AppliedRequest {
-	return get[*raftlogv1.AppliedRequest](s, tableApplied, key(id))
 }
 
 // Architecture returns a machine's GOARCH.

@@ -42,21 +42,13 @@ const (
 	tableApplied
 )
 
-// Bounds of history: the oldest rows above them are dropped.
-const (
-	// MaxEvents is how many events are kept.
-	MaxEvents = 10000
-	// MaxApplied is how many request ids are remembered.
-	MaxApplied = 65536
-)
-
 // idIndex is the name of every table's primary index.
 const idIndex = "id"
 
 var memTables = map[Table]string{
 	TablePools: "pools", TableMachines: "machines", TableSlots: "slots", TableClaims: "claims", TableZones: "zones",
 	TableNetworks: "networks", TableProviders: "providers", TableUsers: "users", TableTokens: "tokens",
-	TableMembers: "members", TableProofs: "proofs", TableEvents: "events", TableCluster: "cluster",
+	TableMembers: "members", TableProofs: "proofs", TableCluster: "cluster",
 	TableAuthorities: "authorities", TableJoinTokens: "join_tokens",
 	TableVpns: "vpns", TableVpnPeers: "vpn_peers", TableSecrets: "secrets", TableZoneKeys: "zone_keys", TableRevisions: "revisions",
 	TableRevocations: "revocations",
@@ -73,12 +65,11 @@ type NameOwner struct {
 	Owner string
 }
 
-// meta holds the version and counters, which commit and abort with the tables.
+// meta holds the version, a counter and the history, which commit and abort with the tables.
 type meta struct {
-	version                   *provisionrv1.Version
-	events, applied, machines int
-	eventIndex                uint64
-	eventSub                  uint32
+	version  *provisionrv1.Version
+	machines int
+	history
 }
 
 // singleton wraps a row that exists at most once in the table cluster.
@@ -166,7 +157,6 @@ func schema() []tableSchema {
 		}), map[string]indexer{
 			"observer": index[*provisionrv1.Proof](func(p *provisionrv1.Proof) []byte { return key(p.GetObserver()) }),
 		}),
-		table(TableEvents, index[*provisionrv1.Event](func(e *provisionrv1.Event) []byte { return versionKey(e.GetVersion()) }), none),
 		table(TableCluster, index[*singleton](func(s *singleton) []byte { return key(s.key) }), none),
 		table(TableAuthorities, index[*raftlogv1.Authority](func(a *raftlogv1.Authority) []byte { return key(a.GetId()) }), none),
 		table(TableJoinTokens, index[*raftlogv1.JoinToken](func(t *raftlogv1.JoinToken) []byte { return key(t.GetId()) }), none),
@@ -203,10 +193,7 @@ func schema() []tableSchema {
 			}),
 		}),
 		table(tableNames, index[*NameOwner](func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
-		table(tableApplied, index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }),
-			map[string]indexer{
-				"version": index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return versionKey(a.GetVersion()) }),
-			}),
+		table(tableApplied, index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }), none),
 	}
 }
 
@@ -225,11 +212,6 @@ func key(parts ...string) []byte {
 }
 
 func appendUint(k []byte, n uint64) []byte { return binary.BigEndian.AppendUint64(k, n) }
-
-func versionKey(v *provisionrv1.Version) []byte {
-	k := appendUint(make([]byte, 0, 20), v.GetIncarnation())
-	return binary.BigEndian.AppendUint32(appendUint(k, v.GetIndex()), v.GetSub())
-}
 
 // claimKey orders the claims of a network by address, which text does not.
 func claimKey(network, address string) []byte {

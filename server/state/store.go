@@ -33,7 +33,7 @@ type Store struct {
 func New() *Store { return newStore(emptySnapshot()) }
 
 func newStore(head Snapshot) *Store {
-	head.publication = 0
+	head.publication, head.meta.history = 0, head.meta.fork()
 	s := &Store{head: head, watchers: map[Table]chan struct{}{}}
 	s.current.Store(new(head.clone()))
 	return s

@@ -178,11 +178,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		for i := range MaxEvents + 5 {
 			tx.AddEvent(&provisionrv1.Event{Reason: fmt.Sprint(i)}, at(uint64(i/2)))
 		}
-		m := &tx.meta
-		if testing.Short() {
-			m.applied = MaxApplied - 100 // as if the table were nearly full
-		}
-		for i := range MaxApplied - m.applied + 5 {
+		for i := range MaxApplied + 5 {
 			tx.RememberRequest(&raftlogv1.AppliedRequest{Id: fmt.Sprint("r", i), Version: at(uint64(i))})
 		}
 	})
@@ -315,6 +311,27 @@ func TestPoolStatus(t *testing.T) {
 		})
 		if got := PoolStatus(s.Read(), p); got.GetState() != test.want || got.GetReady() != test.ready {
 			t.Errorf("%s: %v, want %s with %d ready", name, got, test.want, test.ready)
+		}
+	}
+}
+
+func TestForksAndAbortsShareNoHistory(t *testing.T) {
+	add := func(s *Store, index uint64, reason string) {
+		write(t, s, index, func(tx *Tx) { tx.AddEvent(&provisionrv1.Event{Reason: reason}, at(index)) })
+	}
+	s := New()
+	for i := range uint64(3) { // This leaves room in the array.
+		add(s, i+1, "a")
+	}
+	before, fork := s.Read(), s.Fork()
+	tx := s.Begin()
+	tx.AddEvent(&provisionrv1.Event{Reason: "aborted"}, at(4))
+	tx.Abort()
+	add(s, 4, "b")
+	add(fork, 4, "c")
+	for want, snapshot := range map[string]*Snapshot{"[a a a]": before, "[a a a b]": s.Read(), "[a a a c]": fork.Read()} {
+		if got := fmt.Sprint(collect(snapshot.Events(0), (*provisionrv1.Event).GetReason)); got != want {
+			t.Errorf("events %s, want %s", got, want)
 		}
 	}
 }

@@ -121,21 +121,13 @@ func takeOne[T any](row *T, prefix string) func(entry) bool {
 	}
 }
 
-// scan yields the rows of an index whose keys begin with the prefix, in the order of their keys.
+// scan yields the rows of an index whose keys begin with the prefix, in the order of their keys. They are as they were when the loop
+// began, so a transaction may write while it iterates.
 func scan[T any](s *Snapshot, t Table, index string, prefix []byte) iter.Seq[T] {
-	return ascend[T](s.tree(t, index), string(prefix), string(prefix))
-}
-
-// from yields the rows of an index from a key on.
-func from[T any](s *Snapshot, t Table, index string, k []byte) iter.Seq[T] {
-	return ascend[T](s.tree(t, index), string(k), "")
-}
-
-// ascend yields the rows as they were when the loop began, so a transaction may write while it iterates.
-func ascend[T any](t *tree, start, prefix string) iter.Seq[T] {
+	rows, start := s.tree(t, index), string(prefix)
 	return func(yield func(T) bool) {
-		t.share().AscendGreaterOrEqual(entry{key: start}, func(e entry) bool {
-			return strings.HasPrefix(e.key, prefix) && yield(e.row.(T))
+		rows.share().AscendGreaterOrEqual(entry{key: start}, func(e entry) bool {
+			return strings.HasPrefix(e.key, start) && yield(e.row.(T))
 		})
 	}
 }

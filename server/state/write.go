@@ -112,36 +112,6 @@ func (tx *Tx) PutCluster(c *provisionrv1.Cluster) {
 // PutSealedKey replaces the cluster's sealed key.
 func (tx *Tx) PutSealedKey(k *raftlogv1.SealedKey) { tx.insert(TableCluster, &singleton{"sealed", k}) }
 
-// AddEvent appends an event, whose version is set so that it is unique and ordered: Sub counts the events of one log
-// index. The oldest event above MaxEvents is dropped.
-func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
-	m := &tx.meta
-	if m.eventIndex != at.GetIndex() {
-		m.eventIndex, m.eventSub = at.GetIndex(), 0
-	}
-	e.Version = &provisionrv1.Version{Incarnation: at.GetIncarnation(), Index: at.GetIndex(), Sub: m.eventSub}
-	m.eventSub++
-	tx.insert(TableEvents, e)
-	if m.events++; m.events > MaxEvents {
-		if oldest := first[*provisionrv1.Event](&tx.Snapshot, TableEvents, idIndex, nil); oldest != nil {
-			tx.remove(TableEvents, oldest)
-			m.events--
-		}
-	}
-}
-
-// RememberRequest keeps the result of a request. The oldest above MaxApplied is dropped.
-func (tx *Tx) RememberRequest(a *raftlogv1.AppliedRequest) {
-	m := &tx.meta
-	tx.insert(tableApplied, a)
-	if m.applied++; m.applied > MaxApplied {
-		if oldest := first[*raftlogv1.AppliedRequest](&tx.Snapshot, tableApplied, "version", nil); oldest != nil {
-			tx.remove(tableApplied, oldest)
-			m.applied--
-		}
-	}
-}
-
 // ClaimName registers a name. It returns the conflicting owner, or nil if the name was free or already belonged to this owner. A static
 // record's name is only checked: storing its zone's row registers it.
 func (tx *Tx) ClaimName(n NameOwner) *NameOwner {

@@ -1,0 +1,71 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+// Bounds of history: the oldest rows above them are dropped.
+const (
+	// MaxEvents is how many events are kept.
+	MaxEvents = 10000
+	// MaxApplied is how many request ids are remembered.
+	MaxApplied = 65536
+)
+
+// history holds the rows that nearly every request adds, oldest first. They are only appended and dropped, so all snapshots of a store
+// share one array, of which each sees its own part.
+type history struct {
+	events  []*provisionrv1.Event
+	applied []*raftlogv1.AppliedRequest
+}
+
+// fork returns the same rows for a second writer, whose first append copies them.
+func (h history) fork() history { return history{slices.Clip(h.events), slices.Clip(h.applied)} }
+
+// AddEvent appends an event, whose version is set so that it is unique and ordered: Sub counts the events of one log index.
+func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
+	events := tx.meta.events
+	e.Version = &provisionrv1.Version{Incarnation: at.GetIncarnation(), Index: at.GetIndex()}
+	if n := len(events); n > 0 && events[n-1].GetVersion().GetIndex() == at.GetIndex() {
+		e.Version.Sub = events[n-1].GetVersion().GetSub() + 1
+	}
+	if len(events) >= MaxEvents {
+		events = events[1:]
+	}
+	tx.meta.events = append(events, e)
+	tx.touched |= TableEvents
+}
+
+// Events yields the events after a log index, oldest first. After 0 yields all; any other index is one of the present
+// incarnation.
+func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
+	if after == 0 {
+		return slices.Values(s.meta.events)
+	}
+	start, _ := slices.BinarySearchFunc(s.meta.events, s.Version().GetIncarnation(), func(e *provisionrv1.Event, incarnation uint64) int {
+		v := e.GetVersion()
+		return cmp.Or(cmp.Compare(v.GetIncarnation(), incarnation), cmp.Compare(v.GetIndex(), after), -1)
+	})
+	return slices.Values(s.meta.events[start:])
+}
+
+// RememberRequest keeps the result of a request whose ID is not known yet.
+func (tx *Tx) RememberRequest(a *raftlogv1.AppliedRequest) {
+	applied := tx.meta.applied
+	if len(applied) >= MaxApplied {
+		tx.remove(tableApplied, applied[0])
+		applied = applied[1:]
+	}
+	tx.meta.applied = append(applied, a)
+	tx.insert(tableApplied, a)
+}
+
+// AppliedRequest returns the remembered result of a request, or nil.
+func (s *Snapshot) AppliedRequest(id string) *raftlogv1.AppliedRequest {
+	return get[*raftlogv1.AppliedRequest](s, tableApplied, key(id))
+}
