@@ -37,6 +37,8 @@ type journal struct {
 	generation uint32
 	// end is the offset of the next record.
 	end int
+	// buffer is reused by each write.
+	buffer []byte
 }
 
 // recordID is what all sectors of a record have in common.
@@ -103,7 +105,8 @@ func (j *journal) append(record []byte) error {
 
 // write is the first half of append, and returns the second.
 func (j *journal) write(record []byte) (sync func() error, err error) {
-	offset, buffer := j.end, make([]byte, recordSize(len(record)))
+	j.buffer = append(j.buffer[:0], make([]byte, recordSize(len(record)))...)
+	offset, buffer := j.end, j.buffer
 	fillSectors(buffer, recordID{j.generation, offset, len(record)}, record)
 	j.end = journalSize
 	_, err = j.file.WriteAt(buffer, int64(offset))

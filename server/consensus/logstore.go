@@ -35,6 +35,8 @@ type logStore struct {
 	mu sync.Mutex
 	// journal is nil until it is needed.
 	journal *journal
+	// record is a buffer that each append reuses.
+	record []byte
 }
 
 func openLogStore(dir string) (*logStore, error) {
@@ -99,13 +101,14 @@ func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 			return err
 		}
 	}
-	var record []byte
+	record := l.record[:0]
 	if err := codec.NewEncoderBytes(&record, &l.encoding).Encode(entries); err != nil {
 		return err
 	}
 	if !l.journal.fits(record) {
 		return l.storeInBolt(entries)
 	}
+	l.record = record
 	sync, err := l.journal.write(record)
 	if err != nil {
 		return err
