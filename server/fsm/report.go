@@ -30,6 +30,9 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return errs.New(errs.Conflict, "machine %s is gone", c.GetId())
 	}
+	if c.GetFollows() != nil && !proto.Equal(c.GetFollows(), m.GetStatus().GetAgent().GetReported()) {
+		return errs.New(errs.Stale, "another report of machine %s came first", c.GetId())
+	}
 	if agent := c.GetAgent(); agent != nil {
 		agent = proto.CloneOf(agent)
 		agent.Message = clip(agent.GetMessage(), maxMessage)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
 // follower is a log whose server may be unable to reach the leader.
@@ -17,6 +18,18 @@ type follower struct {
 	*log
 	hub       *Hub
 	connected atomic.Bool
+	// inTransit, if set, runs once between the proposal of a command and its commit. An error loses the command.
+	inTransit func() error
+}
+
+func (f *follower) Do(ctx context.Context, caller *provisionrv1.Caller, id string, c *raftlogv1.Command) (*provisionrv1.Version, error) {
+	if happen := f.inTransit; happen != nil {
+		f.inTransit = nil
+		if err := happen(); err != nil {
+			return nil, err
+		}
+	}
+	return f.log.Do(ctx, caller, id, c)
 }
 
 func (f *follower) Sync(context.Context, provisionrv1.Consistency) error {

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"google.golang.org/protobuf/proto"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/state"
@@ -22,7 +22,8 @@ func (h *Hub) endOverwritten() {
 
 // checkStatus notes whether the state still has the session's last status.
 func (s *session) checkStatus(snapshot *state.Snapshot) {
-	if s.committed != nil && !proto.Equal(s.committed, snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported()) {
+	stored := snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported().AsTime()
+	if len(s.committed) > 0 && !slices.ContainsFunc(s.committed, stored.Equal) {
 		s.overwritten = true
 	}
 }

@@ -6,9 +6,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm"
 )
 
 // overwriteReport lets a session report, and then commits a report that its former server sent.
@@ -41,6 +44,28 @@ func TestNextReportDoesNotHideALateOne(t *testing.T) {
 			t.Error("the agent will not repeat its proofs")
 		}
 	})
+}
+
+func TestLateReportDuringACommitIsNoticed(t *testing.T) {
+	for _, outcome := range []error{nil, context.DeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			f, s, session := sessionAtFollower(t)
+			f.connected.Store(true)
+			f.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
+			time.Sleep(time.Second)
+			synctest.Wait()
+			f.inTransit = func() error {
+				late := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{Reported: &timestamppb.Timestamp{Seconds: 1}}}
+				f.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
+				return outcome
+			}
+			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
+			if time.Sleep(2 * syncInterval); session.Err() == nil {
+				t.Errorf("after a commit that ended with %v, the agent will not repeat its proofs", outcome)
+			}
+		})
+	}
 }
 
 func TestLateReportKillsNoCommand(t *testing.T) {

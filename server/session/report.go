@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -209,6 +210,9 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	if snapshot.FeatureLevel() < state.LevelProven {
 		c.Agent = proto.CloneOf(c.Agent)
 		c.Agent.ProvenHash, c.Agent.Interrupts, c.Agent.TakesTurns, c.Agent.Failed = nil, nil, false, false
+	} else {
+		// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
+		c.Follows = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported()
 	}
 	if r.facts != nil && !proto.Equal(r.facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) && h.factsLimit.allow(s.machine) {
 		c.Facts = r.facts
@@ -218,13 +222,15 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		r.dropped = 0
 	}
 	err := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
-	switch errs.KindOf(err) {
+	switch reported := r.status.GetReported().AsTime(); errs.KindOf(err) {
 	case "":
-		s.committed = r.status.GetReported()
+		s.committed = []time.Time{reported}
 	case errs.Invalid, errs.NotFound, errs.Conflict, errs.Denied, errs.Unsupported:
 		h.cfg.Logger.Warn("agent's report refused", "machine", s.machine, "error", err)
 	default:
-		s.committed = nil
+		if len(s.committed) > 0 {
+			s.committed = slices.Compact(append(s.committed, reported))
+		}
 		h.reports.putBack(r)
 		return err
 	}

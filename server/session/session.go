@@ -40,9 +40,9 @@ type session struct {
 	out  outbox
 	// facts are the agent's latest facts. Only the receiving goroutine uses them.
 	facts *provisionrv1.Facts
-	// committed is the time in the last status that this session committed, or nil if that is unknown. Once the state has had another
-	// status, overwritten is set. Only commitReports uses them.
-	committed   *timestamppb.Timestamp
+	// committed has the time in the last status that this session committed, and in later ones whose outcome is unknown. Once the state
+	// has had another status, overwritten is set. Only commitReports uses them.
+	committed   []time.Time
 	overwritten bool
 	// commands counts the operators' commands in progress, which would end with the session.
 	commands atomic.Int32

@@ -3078,7 +3078,9 @@ type ReportMachine struct {
 	// Drift and error events to record.
 	Events []*v1.Event `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
 	// Set only if the facts changed.
-	Facts         *v1.Facts `protobuf:"bytes,5,opt,name=facts,proto3" json:"facts,omitempty"`
+	Facts *v1.Facts `protobuf:"bytes,5,opt,name=facts,proto3" json:"facts,omitempty"`
+	// The time in the status that this report follows. If it is set and the machine has another status, the report is refused.
+	Follows       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=follows,proto3" json:"follows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3144,6 +3146,13 @@ func (x *ReportMachine) GetEvents() []*v1.Event {
 func (x *ReportMachine) GetFacts() *v1.Facts {
 	if x != nil {
 		return x.Facts
+	}
+	return nil
+}
+
+func (x *ReportMachine) GetFollows() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Follows
 	}
 	return nil
 }
@@ -4750,13 +4759,14 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"F\n" +
 	"\vSessionSeen\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
-	"\x0fkey_fingerprint\x18\x02 \x01(\tR\x0ekeyFingerprint\"\xd9\x01\n" +
+	"\x0fkey_fingerprint\x18\x02 \x01(\tR\x0ekeyFingerprint\"\x95\x02\n" +
 	"\rReportMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x05agent\x18\x02 \x01(\v2\x1a.provisionr.v1.AgentStatusR\x05agent\x12,\n" +
 	"\x06proofs\x18\x03 \x03(\v2\x14.provisionr.v1.ProofR\x06proofs\x12,\n" +
 	"\x06events\x18\x04 \x03(\v2\x14.provisionr.v1.EventR\x06events\x12*\n" +
-	"\x05facts\x18\x05 \x01(\v2\x14.provisionr.v1.FactsR\x05facts\"9\n" +
+	"\x05facts\x18\x05 \x01(\v2\x14.provisionr.v1.FactsR\x05facts\x12:\n" +
+	"\afollows\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x05R\afollows\"9\n" +
 	"\vRecordEvent\x12*\n" +
 	"\x05event\x18\x01 \x01(\v2\x14.provisionr.v1.EventR\x05event\"\xc4\x01\n" +
 	"\tAuthority\x12\x0e\n" +
@@ -5035,37 +5045,38 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	78,  // 77: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
 	72,  // 78: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
 	79,  // 79: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	72,  // 80: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	60,  // 81: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	38,  // 82: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	59,  // 83: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	40,  // 84: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	80,  // 85: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	81,  // 86: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	81,  // 87: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	80,  // 88: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	60,  // 89: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	60,  // 90: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	46,  // 91: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	60,  // 92: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	50,  // 93: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	56,  // 94: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	64,  // 95: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	65,  // 96: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	78,  // 97: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	38,  // 98: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	40,  // 99: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	46,  // 100: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	57,  // 101: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	50,  // 102: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	62,  // 103: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	62,  // 104: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	82,  // 105: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	106, // [106:106] is the sub-list for method output_type
-	106, // [106:106] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	60,  // 80: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	72,  // 81: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	60,  // 82: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	38,  // 83: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	59,  // 84: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	40,  // 85: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	80,  // 86: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	81,  // 87: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	81,  // 88: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	80,  // 89: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	60,  // 90: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	60,  // 91: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	46,  // 92: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	60,  // 93: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	50,  // 94: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	56,  // 95: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	64,  // 96: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	65,  // 97: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	78,  // 98: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	38,  // 99: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	40,  // 100: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	46,  // 101: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	57,  // 102: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	50,  // 103: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	62,  // 104: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	62,  // 105: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	82,  // 106: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
