@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -43,7 +44,7 @@ func (s *storage) check(dir string) error {
 			}
 		}
 		// A crash may have interrupted the installation of the snapshot.
-		return s.dropSuperseded(index, snapshot.Term)
+		return s.rebase(position{index, snapshot.Term})
 	})
 }
 
@@ -66,7 +67,8 @@ func (s *storage) checkSnapshot(dir string) (newest raft.SnapshotMeta, err error
 		if err != nil {
 			return newest, badSnapshot(path, err)
 		}
-		if meta.Index > newest.Index || meta.Index == newest.Index && meta.Term > newest.Term {
+		// This is Raft's order.
+		if cmp.Or(cmp.Compare(meta.Term, newest.Term), cmp.Compare(meta.Index, newest.Index), cmp.Compare(meta.ID, newest.ID)) > 0 {
 			newest = meta
 		}
 	}

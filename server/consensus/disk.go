@@ -15,9 +15,6 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// currentTerm is the key by which Raft keeps its term among the votes.
-var currentTerm = []byte("CurrentTerm")
-
 // Disk is the data directory of a member that does not run.
 type Disk struct {
 	dir     string
@@ -132,14 +129,14 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	if err != nil {
 		return damaged("read the Raft log", d.dir, err)
 	}
-	term, err := d.storage.votes.GetUint64(currentTerm)
+	term, err := d.storage.votes.GetUint64([]byte(currentTerm))
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return damaged("read the Raft votes", d.dir, err)
 	}
 	// A higher index and term supersede the directory's earlier contents.
 	term++
-	index := max(last, s.Version().GetIndex()) + 1
-	if err := d.storage.votes.SetUint64(currentTerm, term); err != nil {
+	index := max(last, d.storage.base.index, s.Version().GetIndex()) + 1
+	if err := d.storage.votes.SetUint64([]byte(currentTerm), term); err != nil {
 		return diskError("write the Raft votes", err)
 	}
 	configuration := raft.Configuration{Servers: []raft.Server{{

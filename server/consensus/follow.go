@@ -2,72 +2,99 @@ package consensus
 
 import (
 	"io"
+	"slices"
 
 	"github.com/hashicorp/raft"
 )
+
+// position identifies a log entry.
+type position struct{ index, term uint64 }
 
 // receive passes another member's request to Raft. It adds the rules for followers that raft v1.7.3 lacks, without which a follower can
 // be sent the same snapshot for ever, or apply an entry that was never committed. See docs/adr/0011-raft-additions.md.
 func (n *Node) receive(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		n.receiveSnapshot(rpc, req)
+		if n.snapshotting.lock(n.ctx) != nil {
+			return
+		}
+		defer n.snapshotting.unlock()
+		// Raft may still be reading the request of a member that closes, and a response would let the transport read the next one.
+		if answer := n.receiveSnapshot(req, rpc.Reader); n.ctx.Err() == nil {
+			rpc.Respond(answer.Response, answer.Error)
+		}
 		return
 	case *raft.AppendEntriesRequest:
-		rpc.Command = align(*req, n.raft.Load().AppliedIndex())
+		aligned, err := n.align(*req)
+		if err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
+		rpc.Command = aligned
 	}
 	n.transport.deliver(n.ctx, rpc)
 }
 
-// align adapts a request to a follower that has applied the log up to an index.
-func align(req raft.AppendEntriesRequest, applied uint64) *raft.AppendEntriesRequest {
-	// Raft would commit up to the end of the follower's log, of which only this part is known to match the leader's.
+// align adapts a request to what this member has applied.
+func (n *Node) align(req raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
+	r := n.raft.Load()
+	if req.Term >= r.CurrentTerm() && n.storage.base.contradicts(&req) {
+		// Only a restore is installed before it is committed. Its leader has died, and the others went on without it.
+		interrupted := errInterrupted(n.config.DataDir)
+		_ = markRestore(n.config.DataDir) // Without the mark, the next start finds out in the same way.
+		n.config.FSM.Stop(interrupted)
+		return nil, interrupted
+	}
+	// Raft would commit up to the end of this member's log, of which only this part is known to match the leader's.
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-	if req.PrevLogEntry <= applied {
+	if applied := r.AppliedIndex(); req.PrevLogEntry <= applied {
 		// Applied entries match every later leader's. Raft would look them up, and reject the request if only a snapshot has them.
 		req.Entries = req.Entries[min(applied-req.PrevLogEntry, uint64(len(req.Entries))):]
 		req.PrevLogEntry, req.PrevLogTerm = 0, 0
 	}
-	return &req
+	return &req, nil
+}
+
+// contradicts reports whether a request comes from a log that cannot have the entry: one with a later term at or before its index.
+func (p position) contradicts(req *raft.AppendEntriesRequest) bool {
+	return req.PrevLogEntry <= p.index && req.PrevLogTerm > p.term ||
+		slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Index <= p.index && e.Term > p.term })
 }
 
 // receiveSnapshot installs a snapshot unless this member has its last entry already, so the state never goes back.
-func (n *Node) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
-	if n.snapshotting.lock(n.ctx) != nil {
-		return
-	}
-	defer n.snapshotting.unlock()
+func (n *Node) receiveSnapshot(req *raft.InstallSnapshotRequest, body io.Reader) raft.RPCResponse {
 	// Raft accepts this if the term is current and it has the entry, and then applies its own log up to there.
-	answer := n.transport.ask(n.ctx, align(raft.AppendEntriesRequest{
+	probe, err := n.align(raft.AppendEntriesRequest{
 		RPCHeader: req.RPCHeader, Term: req.Term,
 		PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm, LeaderCommitIndex: req.LastLogIndex,
-	}, n.raft.Load().AppliedIndex()), nil)
-	if has, _ := answer.Response.(*raft.AppendEntriesResponse); has != nil && has.Success {
-		go func() {
-			_, err := io.Copy(io.Discard, rpc.Reader) // The leader sends it all before it reads the response.
-			rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: ownHeader, Term: has.Term, Success: true}, err)
-		}()
-		return
+	})
+	if err != nil {
+		return raft.RPCResponse{Error: err}
 	}
-	answer = n.transport.ask(n.ctx, req, rpc.Reader)
+	if has, _ := n.transport.ask(n.ctx, probe, nil).Response.(*raft.AppendEntriesResponse); has != nil && has.Success {
+		_, err := io.Copy(io.Discard, body) // The leader sends it all before it reads the response.
+		return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: ownHeader, Term: has.Term, Success: true}, Error: err}
+	}
+	answer := n.transport.ask(n.ctx, req, body)
 	if installed, _ := answer.Response.(*raft.InstallSnapshotResponse); installed != nil && installed.Success {
-		if err := n.storage.dropSuperseded(req.LastLogIndex, req.LastLogTerm); err != nil {
+		if err := n.storage.rebase(position{req.LastLogIndex, req.LastLogTerm}); err != nil {
 			n.stop(diskError("write the Raft log", err))
 		}
 	}
-	rpc.Respond(answer.Response, answer.Error)
+	return answer
 }
 
-// dropSuperseded deletes the entries up to a snapshot's last one, unless the log has that very entry. Raft keeps them for followers that
-// lag, although some may never have been committed.
-func (s *storage) dropSuperseded(index, term uint64) error {
+// rebase makes the log continue from a snapshot. It deletes the entries up to the snapshot's last one, unless the log has that very
+// entry. Raft would keep them for followers that lag, although some may never have been committed.
+func (s *storage) rebase(snapshot position) error {
+	s.base = snapshot
 	first, err := s.cache.FirstIndex()
-	if err != nil || first == 0 || first > index {
+	if err != nil || first == 0 || first > snapshot.index {
 		return err
 	}
 	var entry raft.Log
-	if s.cache.GetLog(index, &entry) == nil && entry.Term == term {
+	if s.cache.GetLog(snapshot.index, &entry) == nil && entry.Term == snapshot.term {
 		return nil
 	}
-	return s.cache.DeleteRange(first, index)
+	return s.cache.DeleteRange(first, snapshot.index)
 }

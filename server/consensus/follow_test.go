@@ -77,17 +77,15 @@ func (d dialer) Dial(a raft.ServerAddress, t time.Duration) (net.Conn, error) { 
 
 func (s *script) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
 
-// send sends the entries after an index, up to another, and reports whether they were accepted.
-func (s *script) send(h history, after, last, commit uint64) bool {
+// send sends the entries after an index, up to another. Only a stopped follower returns an error.
+func (s *script) send(h history, after, last, commit uint64) error {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: ownHeader, Term: h.term(), PrevLogEntry: after, Entries: h.entries(after, last), LeaderCommitIndex: commit,
 	}
 	if after > 0 {
 		req.PrevLogTerm = h[after-1]
 	}
-	var resp raft.AppendEntriesResponse
-	must(s, s.network.AppendEntries("follower", "follower", req, &resp))
-	return resp.Success
+	return s.network.AppendEntries("follower", "follower", req, &raft.AppendEntriesResponse{})
 }
 
 func (s *script) snapshotOf(h history, index uint64) (*raft.InstallSnapshotRequest, *bytes.Buffer) {
@@ -209,5 +207,42 @@ func TestLeaderThatDiesWithinASnapshotBlocksNoOther(t *testing.T) {
 			s.Errorf("the next leader waited for %s", time.Since(began))
 		}
 		s.wantApplied(h)
+	})
+}
+
+func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
+	for after := range uint64(5) {
+		follow(t, func(s *script) {
+			s.install(history{1, 1, 1, 1}, 4)
+			if err := s.send(history{1, 1, 1, 2, 2}, after, 5, 5); err == nil || s.node.config.FSM.Stopped() == nil {
+				s.Errorf("the follower goes on with a state that the others never had: entries after %d got %v", after, err)
+			}
+		})
+	}
+}
+
+func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
+	follow(t, func(s *script) {
+		h := history{1, 2, 4} // The leader of term 4 commits an entry of term 2, which that of term 3 lacked.
+		s.install(h, 2)
+		s.send(history{1, 3}, 1, 2, 1)
+		s.send(h, 2, 3, 3)
+		s.wantApplied(h)
+	})
+}
+
+func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
+	follow(t, func(s *script) {
+		// The state of a restored backup is older than the snapshot that brings it.
+		req, data := s.snapshotOf(history{1, 1}, 2)
+		req.LastLogIndex = 100
+		must(s, s.network.InstallSnapshot("follower", "follower", req, &raft.InstallSnapshotResponse{}, data))
+		s.stop()
+		d, err := OpenDisk(s.dir, slog.New(slog.DiscardHandler))
+		must(s, err)
+		must(s, errors.Join(d.replace(d.store.Read(), &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "follower"}, RaftAddress: "follower"}), d.Close()))
+		if s.start(); s.node.storage.base != (position{101, 2}) {
+			s.Errorf("the recovered log continues from %+v", s.node.storage.base)
+		}
 	})
 }

@@ -44,6 +44,8 @@ type storage struct {
 	votes     raft.StableStore
 	snapshots *raft.FileSnapshotStore
 	closers   []io.Closer
+	// base is the end of the snapshot that this member started from or installed last.
+	base position
 }
 
 func (s *storage) Close() error {
@@ -79,7 +81,7 @@ func openStorage(dir string, minFree int64, log hclog.Logger) (_ *storage, err e
 	if err != nil {
 		return nil, err
 	}
-	s.votes, s.closers = votes, append(s.closers, votes)
+	s.votes, s.closers = &ballots{StableStore: votes}, append(s.closers, votes)
 	entries, err := openLogStore(dir)
 	if err != nil {
 		return nil, err
