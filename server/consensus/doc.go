@@ -11,6 +11,8 @@
 // entry has a checksum. A damaged log or snapshot keeps the member from starting. Writes are refused on a nearly full disk, while there is
 // still room for votes.
 //
+// A member's state never goes back while it runs, except by a restore. A member that can no longer trust its log or its state stops.
+//
 // With a full disk, a single voter keeps leading and serving reads. A member of a larger cluster gives up leadership and refuses requests
 // that need new entries.
 package consensus
