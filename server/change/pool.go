@@ -73,7 +73,7 @@ type Slot struct {
 	// Behind is when the machine fell behind its target generation, or zero.
 	Behind time.Time
 	Turn   *provisionrv1.Turn
-	// Away is set if the machine is about to be rebooted or removed.
+	// Away is set if the machine is about to be rebooted or removed, or may still be using a turn that has ended.
 	Away bool
 	Want Want
 	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.

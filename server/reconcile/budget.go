@@ -92,7 +92,7 @@ func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Ma
 			continue
 		}
 		status := s.holder.GetStatus()
-		if status.GetPhase() != ready || status.GetReboot() != nil || status.GetTurn() != nil {
+		if status.GetPhase() != ready || status.GetReboot() != nil || status.GetTurn() != nil || p.recall(s.holder.GetMetadata().GetName()).MayInterrupt {
 			b.unready++
 		}
 		switch status.GetPhase() {

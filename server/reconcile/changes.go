@@ -122,7 +122,7 @@ func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
 		// Check results from before the workflow step ended are stale.
 		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
 	}
-	out.Away = status.GetReboot() != nil
+	out.Away = status.GetReboot() != nil || phase == ready && out.Turn == nil && p.recall(id).MayInterrupt
 	// An agent that predates turns may interrupt its service whenever it converges.
 	out.Ready = phase == ready && (settled || p.hasTurns && !out.IgnoresTurns)
 	out.Served = out.Served || phase == ready

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -37,6 +38,10 @@ type MachineMemory struct {
 	DownSince time.Time
 	// BehindSince is since when the machine has differed from its desired state.
 	BehindSince time.Time
+	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
+	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
+	// assumes that this may have happened to any machine.
+	MayInterrupt bool
 	// OwnLaunch is set if this leader committed every launch attempt, so that no call of another leader can be in flight.
 	// LaunchEnded is then when the last call that may have created an instance returned.
 	OwnLaunch   bool
@@ -87,11 +92,25 @@ func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 			} else if known.BehindSince.IsZero() {
 				known.BehindSince = now
 			}
+			known.MayInterrupt = t.mayInterrupt(s, m, known.MayInterrupt || t.observed.IsZero())
 			if status.GetReboot() == nil {
 				known.RebootAsked = time.Time{}
 			}
 		}
 	}
+}
+
+// mayInterrupt returns the next value of [MachineMemory.MayInterrupt].
+func (t *term) mayInterrupt(s *state.Snapshot, m *provisionrv1.Machine, before bool) bool {
+	status := m.GetStatus()
+	switch {
+	case status.GetTurn() != nil:
+		return true
+	case status.GetPhase() != ready:
+		return !state.Served(m)
+	}
+	// An agent that cannot run a state reports its failure under the previous hash.
+	return before && !status.GetAgent().GetFailed() && status.GetAgent().GetDesiredHash() != t.DesiredHash(s, m.GetMetadata().GetName())
 }
 
 // trackPresence records which agents are connected, and since when the others have been silent.

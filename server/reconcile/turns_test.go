@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -90,5 +91,36 @@ func changing(t *testing.T, random *rand.Rand) {
 			}
 			return settled(now)
 		})
+	})
+}
+
+func TestChangeAtTheEndOfATurnStaysWithinTheBudget(t *testing.T) {
+	cloud := &providertest.Cloud{}
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"local": cloud.Provider(reconciletest.ClusterID)}, Restart: 30 * time.Second,
+		Check: func(w *reconciletest.World) {
+			if down := w.Down("web"); len(down) > 1 {
+				t.Fatalf("%v are out of service at once", down)
+			}
+		},
+	}, func(ctx context.Context, w *reconciletest.World) {
+		apply := func(files ...*provisionrv1.File) {
+			w.Pool("web", 3, func(s *provisionrv1.PoolSpec) {
+				s.Files, s.Safety.MaxUnavailable, s.Rollout = files, new(uint32(1)), &provisionrv1.RolloutPolicy{Waves: []string{"100%"}}
+			})
+		}
+		var late sync.Once
+		apply()
+		w.Start(ctx, func(_ *reconciletest.Server, point string) {
+			if point == "end turn.before" {
+				late.Do(func() {
+					apply(&provisionrv1.File{Path: "/etc/a"}, &provisionrv1.File{Path: "/etc/b"})
+					time.Sleep(2 * time.Second) // A slow disk delays the end of the turn.
+				})
+			}
+		})
+		w.Until("the pool is ready", w.Ready("web", 3))
+		apply(&provisionrv1.File{Path: "/etc/a"})
+		w.Until("the second change is proven", func(s *state.Snapshot) bool { return s.Revision("web", 3).GetProven() })
 	})
 }

@@ -166,6 +166,9 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 		return // This keeps idle hours of virtual time cheap.
 	}
 	hash := DesiredHash(s, id)
+	if !converged && len(waits) == 0 {
+		hash = m.GetStatus().GetAgent().GetDesiredHash() // An agent names a state only when its run has ended.
+	}
 	report := &raftlogv1.ReportMachine{Id: id}
 	if agent := m.GetStatus().GetAgent(); agent.GetDesiredHash() != hash || agent.GetBootId() != boot || agent.GetConverged() != converged || !slices.Equal(agent.GetInterrupts(), waits) {
 		report.Agent = &provisionrv1.AgentStatus{
