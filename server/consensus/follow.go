@@ -15,10 +15,10 @@ type position struct{ index, term uint64 }
 func (n *Node) receive(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		if n.snapshotting.lock(n.ctx) != nil {
+		if n.snapshotting.Acquire(n.ctx, 1) != nil {
 			return
 		}
-		defer n.snapshotting.unlock()
+		defer n.snapshotting.Release(1)
 		// Raft may still be reading the request of a member that closes, and a response would let the transport read the next one.
 		if answer := n.receiveSnapshot(req, rpc.Reader); n.ctx.Err() == nil {
 			rpc.Respond(answer.Response, answer.Error)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -28,7 +29,7 @@ type Node struct {
 	restores atomic.Uint64
 	// snapshotting is held while a snapshot is taken or installed. Raft would do both at once, and then treat whichever ends last as its
 	// newest.
-	snapshotting latch
+	snapshotting *semaphore.Weighted
 	// appliedBytes is the size of the entries applied since the log was last compacted by size.
 	appliedBytes atomic.Uint64
 	// resigning is set while a leader with a full disk looks for a successor.
@@ -54,7 +55,7 @@ func Open(c Config) (*Node, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	n := &Node{config: c, snapshotting: newLatch()}
+	n := &Node{config: c, snapshotting: semaphore.NewWeighted(1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	storage, err := openStorage(c.DataDir, c.MinFree, newLogger(c.Logger, "storage"))
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -52,11 +53,11 @@ type proposer struct {
 	queue  chan *proposal
 	queued atomic.Int64
 	// busy is held while a batch is in flight, or to keep further ones back.
-	busy latch
+	busy *semaphore.Weighted
 }
 
 func newProposer(n *Node, send sender) *proposer {
-	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: newLatch()}
+	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: semaphore.NewWeighted(1)}
 }
 
 // submit commits the requests and returns their results. It passes Raft's errors on unwrapped.
@@ -100,14 +101,14 @@ func (p *proposer) run() {
 			case next = <-p.queue:
 			}
 		}
-		if p.busy.lock(p.node.ctx) != nil {
+		if p.busy.Acquire(p.node.ctx, 1) != nil {
 			return
 		}
 		var batch []*proposal
 		if batch, next = p.fill(next); len(batch) > 0 {
 			p.commit(batch)
 		}
-		p.busy.unlock()
+		p.busy.Release(1)
 	}
 }
 

@@ -31,10 +31,10 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, err
 	}
 	// Waiting would block the goroutine that the other snapshot needs.
-	if !f.snapshotting.tryLock() {
+	if !f.snapshotting.TryAcquire(1) {
 		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
 	}
-	return stored{s, &f.storage.logs.snapshotLevel, f.snapshotting.unlock}, nil
+	return stored{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
@@ -110,11 +111,11 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 
 // replace restores the snapshot in the file. It holds back writes, which would otherwise be acknowledged and then lost.
 func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event, error) {
-	for _, l := range []latch{n.proposer.busy, n.snapshotting} {
-		if err := l.lock(ctx); err != nil {
+	for _, s := range []*semaphore.Weighted{n.proposer.busy, n.snapshotting} {
+		if err := s.Acquire(ctx, 1); err != nil {
 			return nil, raftError("restore the snapshot", err)
 		}
-		defer l.unlock()
+		defer s.Release(1)
 	}
 	// Leadership may have changed during the upload.
 	if err := n.VerifyLeader(ctx); err != nil {
