@@ -119,7 +119,7 @@ func (m *maimed) signed(r *http.Request, body []byte) (*http.Request, error) {
 // provider returns a provider for which the maimed server is all there is.
 func (m *maimed) provider(t *testing.T, cluster string, change func(*Config)) *Provider {
 	return m.cloud.provider(t, cluster, func(c *Config) {
-		c.HTTP = &http.Client{Transport: m}
+		c.HTTP = &http.Client{Transport: providertest.InOrder(m)}
 		c.Spec.Ec2 = &provisionrv1.Endpoint{Url: m.cloud.url}
 		if change != nil {
 			change(c)
@@ -311,7 +311,7 @@ func TestUntaggable(t *testing.T) {
 	}}}}
 	p := m.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{})
-	at := c.provider(t, "c1", func(c *Config) { c.HTTP = &http.Client{Transport: m} })
+	at := c.provider(t, "c1", func(c *Config) { c.HTTP = &http.Client{Transport: providertest.InOrder(m)} })
 	if _, err := at.Launch(t.Context(), request); provider.KindOf(err) != provider.Invalid {
 		t.Errorf("at AWS: %v", err)
 	}

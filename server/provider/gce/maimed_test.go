@@ -97,7 +97,8 @@ var optional = regexp.MustCompile(`/wait$|/aggregated/|^PATCH |/images/family/|^
 func TestConformsToLess(t *testing.T) {
 	h := newHarness(t, gcetest.Config{Pending: 1, Running: 1})
 	h.http = &http.Client{Transport: &maimed{
-		next: http.DefaultTransport, lacks: optional, status: http.StatusNotImplemented, ignores: []string{"filter", "maxResults", "fields", "requestId"},
+		next: providertest.InOrder(http.DefaultTransport), lacks: optional, status: http.StatusNotImplemented,
+		ignores: []string{"filter", "maxResults", "fields", "requestId"},
 		edits: map[*regexp.Regexp][]string{
 			regexp.MustCompile(`/regions/[^/]+$`):           {"quotas", "zones"},
 			regexp.MustCompile(`/operations/|^POST|DELETE`): {"zone", "selfLink"},

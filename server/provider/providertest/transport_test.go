@@ -1,0 +1,36 @@
+package providertest_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/providertest"
+)
+
+// slowServer takes a second for each request, and gives up when the caller does.
+type slowServer struct{ handled int }
+
+func (s *slowServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := provider.Sleep(r.Context(), time.Second); err != nil {
+		return nil, err
+	}
+	s.handled++
+	return &http.Response{Body: http.NoBody}, nil
+}
+
+func TestInOrderWaitsForACancelledRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		var server slowServer
+		_, err := providertest.InOrder(&server).RoundTrip(new(http.Request).WithContext(ctx))
+		if !errors.Is(err, context.DeadlineExceeded) || server.handled != 1 {
+			t.Errorf("got %v with %d requests handled, want the deadline's error after one", err, server.handled)
+		}
+	})
+}
