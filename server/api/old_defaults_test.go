@@ -28,7 +28,11 @@ func TestOldDefaultsAreNoChange(t *testing.T) {
 	c.commit(manifest("old", "0644", "0755", "root", "/bin/bash"))
 	c.commit(manifest("old-with-mode", "0640", "0755", "root", "/bin/bash"))
 	apply(manifest("new", "0644", "0755", "root", "/bin/bash"))
-	for name, want := range map[string]int{"old": 0, "old-with-mode": 1, "new": 7} {
+	for range 15 { // More generations than are kept.
+		apply(manifest("often-changed", "0600", "0755", "root", "/bin/bash"))
+		apply(manifest("often-changed", "0644", "0755", "root", "/bin/bash"))
+	}
+	for name, want := range map[string]int{"old": 0, "old-with-mode": 1, "new": 7, "often-changed": 7} {
 		if got := apply(manifest(name, "", "", "", "")).Fields; len(got) != want {
 			t.Errorf("pool %s: want %d changes, got %v", name, want, got)
 		}

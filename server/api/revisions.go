@@ -115,9 +115,9 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
 	i := slices.IndexFunc(all, func(r *provisionrv1.Revision) bool { return r.GetGeneration() == generation })
 	if i < 0 {
-		return 0, errs.New(errs.NotFound, "cannot find generation %d of pool %s: the oldest stored is %d and the current is %d",
-			generation, all[0].GetPool(), all[0].GetGeneration(), all[len(all)-1].GetGeneration()).
-			WithHint("`provisionr rollout history %s` lists them", all[0].GetPool())
+		return 0, errs.New(errs.NotFound, "cannot find generation %d of pool %s: it is not stored, and the current is %d",
+			generation, all[0].GetPool(), all[len(all)-1].GetGeneration()).
+			WithHint("`provisionr rollout history %s` lists the stored generations", all[0].GetPool())
 	}
 	return i, nil
 }

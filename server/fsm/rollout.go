@@ -91,14 +91,15 @@ func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	return s
 }
 
-// forgetRevisions drops the oldest revisions beyond the bound, except those that machines have and the last that was proven.
+// forgetRevisions drops the oldest revisions beyond the bound, except those that machines have, the last that was proven, and the
+// first, which shows whether the pool was created with the first release's defaults.
 func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	all := slices.Collect(a.Revisions(name))
 	if len(all) <= maxRevisions {
 		return
 	}
-	kept := map[uint64]bool{state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
+	kept := map[uint64]bool{1: true, state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
 	for m := range a.MachinesOf(name) {
 		kept[state.Wanted(pool, m)] = true
 	}

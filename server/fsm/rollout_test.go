@@ -151,19 +151,19 @@ func TestMembersOneAtATime(t *testing.T) {
 	}
 }
 
-// TestRevisionsAreBounded, but for those that machines have.
+// TestRevisionsAreBounded, except for the first and those that machines have.
 func TestRevisionsAreBounded(t *testing.T) {
 	w := serve(t)
+	w.must(zoned("Europe/Rome", 3))
+	w.must(release(2))
 	for i := range 3 * maxRevisions {
 		w.must(zoned([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
 	}
-	count, first := 0, uint64(0)
+	var kept []uint64
 	for r := range w.store.Read().Revisions("zk") {
-		if count++; first == 0 {
-			first = r.GetGeneration()
-		}
+		kept = append(kept, r.GetGeneration())
 	}
-	if count > maxRevisions+1 || first != 1 {
-		t.Errorf("%d revisions from %d on", count, first)
+	if len(kept) != maxRevisions+2 || kept[0] != 1 || kept[1] != 2 {
+		t.Errorf("kept generations %v", kept)
 	}
 }
