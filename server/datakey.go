@@ -181,7 +181,7 @@ func (k *dataKey) reportWaiting(ctx context.Context, f keyFaults) {
 	}
 }
 
-// repair wraps the data key for members that lack it. It rotates the key instead if a non-member has it or a rotation is unfinished.
+// repair wraps the data key for members that lack it. Instead it completes an unfinished rotation, or rotates a key that a non-member has.
 func (k *dataKey) repair(ctx context.Context, f keyFaults) error {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()

@@ -149,6 +149,9 @@ func (s *clusterService) evict(ctx context.Context, member string) error {
 				break
 			}
 		}
+		if key := s.State.Read().SealedKey(); errs.Is(err, errs.Conflict) && key.GetWrapped()[member] == nil && key.GetOldest() == key.GetNewest() {
+			return nil // Commits were so slow that a server took the rotation for interrupted, and completed it.
+		}
 		if !errs.Is(err, errs.Conflict) || try == evictTries {
 			return err
 		}

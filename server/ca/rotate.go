@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"maps"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -134,8 +135,10 @@ func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
 }
 
 // Evict returns the commands that give the remaining members a new data key and reseal everything with it. An empty name evicts all key
-// holders that are not members. The commands must be committed in order, and calling Evict again completes an interrupted rotation. The
-// last command is refused if a secret was sealed with the old key in the meantime; call Evict again in that case.
+// holders that are not members. The commands must be committed in order. If one is refused, call Evict again.
+//
+// If a rotation is unfinished and the member does not hold its key, Evict only completes it. Otherwise repeated attempts would fill
+// the ring. Holders that are not members then stay listed, and the next call evicts them.
 //
 // The member may have copied what it could read before. An operator who distrusts it must also rotate the authority.
 func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
@@ -144,12 +147,19 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	ring, err := old.Rotated()
-	if err != nil {
-		return nil, err
+	ring, holders := old, records.SealedKey().GetWrapped()
+	if old.Settled() || holders[member] != nil {
+		if ring, err = old.Rotated(); err != nil {
+			return nil, err
+		}
+		holders = map[string][]byte{}
+		for m := range records.Members() {
+			holders[m.GetMetadata().GetName()] = nil
+		}
+		delete(holders, member)
 	}
 	version := records.SealedKey().GetVersion()
-	both, err := wrapFor(records, member, ring, tokenKey, version+1)
+	both, err := wrapFor(records, holders, ring, tokenKey, version+1)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +173,23 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	}
 	commands := sealedKeys(both, secrets, zoneKeys)
 	version += uint64(len(commands))
+	authorities, err := resealAuthorities(records, old, ring)
+	if err != nil {
+		return nil, err
+	}
+	newest, err := wrapFor(records, holders, ring.Newest(), tokenKey, version+1)
+	if err != nil {
+		return nil, err
+	}
+	return append(append(commands, authorities...), putSealedKey(newest)), nil
+}
+
+func resealAuthorities(records Records, old, ring *seal.Ring) (commands []*raftlogv1.Command, _ error) {
 	for row := range records.Authorities() {
+		// A key that is already lost must not block the removal of a server.
+		if used := seal.KeyVersion(row.GetSealedKey()); used == ring.Version() || used < old.Oldest() {
+			continue
+		}
 		purpose := purposeAuthority + row.GetId()
 		der, err := old.Open(purpose, row.GetSealedKey())
 		if err != nil {
@@ -175,23 +201,19 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 		}
 		commands = append(commands, putAuthority(again))
 	}
-	newest, err := wrapFor(records, member, ring.Newest(), tokenKey, version+1)
-	if err != nil {
-		return nil, err
-	}
-	return append(commands, putSealedKey(newest)), nil
+	return commands, nil
 }
 
-// wrapFor wraps the ring for every member but one.
-func wrapFor(records Records, without string, ring *seal.Ring, tokenKey []byte, version uint64) (*raftlogv1.SealedKey, error) {
+// wrapFor wraps the ring for those holders that are members. The others keep what they have.
+func wrapFor(records Records, holders map[string][]byte, ring *seal.Ring, tokenKey []byte, version uint64) (*raftlogv1.SealedKey, error) {
 	sealed, err := ring.Seal(purposeTokens, tokenKey)
 	if err != nil {
 		return nil, err
 	}
-	row := &raftlogv1.SealedKey{Version: version, Wrapped: make(map[string][]byte), SealedTokenKey: sealed, Newest: ring.Version(), Oldest: ring.Oldest()}
+	row := &raftlogv1.SealedKey{Version: version, Wrapped: maps.Clone(holders), SealedTokenKey: sealed, Newest: ring.Version(), Oldest: ring.Oldest()}
 	for m := range records.Members() {
 		name := m.GetMetadata().GetName()
-		if name == without {
+		if _, holds := holders[name]; !holds {
 			continue
 		}
 		if row.Wrapped[name], err = ring.Wrap(m.GetSealingKey(), records.Cluster().GetId()); err != nil {

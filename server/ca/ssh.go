@@ -66,8 +66,12 @@ func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 // current one is retired, only at until. By then every machine trusts it, except those that were offline the whole time.
 func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
+	retire := scheduleRetirement(records, purposeSSH, until)
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purposeSSH && row.GetState() == Prepared {
+			if len(retire) > 0 {
+				return retire, nil // The previous call was interrupted.
+			}
 			return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
 		}
 	}
@@ -76,7 +80,7 @@ func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 		return nil, err
 	}
 	next.State = Prepared
-	return append([]*raftlogv1.Command{putAuthority(next)}, scheduleRetirement(records, purposeSSH, until)...), nil
+	return append([]*raftlogv1.Command{putAuthority(next)}, retire...), nil
 }
 
 func (a *CA) newSSHAuthority(records Records) (*raftlogv1.Authority, error) {

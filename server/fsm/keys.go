@@ -11,57 +11,10 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Bounds of the tables of keys.
-const (
-	maxAuthorities = 64
-	maxJoinTokens  = 1000
-)
-
-func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
-	if id := wanted.GetId(); len(id) != 64 || safeKey(id) != id {
-		return errs.New(errs.Invalid, "an authority's id is 64 hexadecimal characters")
-	}
-	if !slices.Contains([]string{"prepared", "active", "retired"}, wanted.GetState()) {
-		return errs.New(errs.Invalid, "an authority is prepared, active or retired, not %q", clip(wanted.GetState(), maxName))
-	}
-	if err := a.checkPurpose(wanted); err != nil {
-		return err
-	}
-	present := a.Authority(wanted.GetId())
-	if present == nil && count(a.Authorities(), maxAuthorities) >= maxAuthorities {
-		return errs.New(errs.Exhausted, "there are %d authorities, which is the limit", maxAuthorities)
-	}
-	if proto.Equal(present, wanted) {
-		return nil
-	}
-	a.Put(proto.CloneOf(wanted))
-	a.event("AuthorityChanged", fmt.Sprintf("signing key %.16s is %s", wanted.GetId(), wanted.GetState()), false, "", nil)
-	return nil
-}
-
-// checkPurpose keeps TLS and SSH authorities apart. SSH keys have no validity dates to order them by, so only one may be active.
-func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
-	purpose := wanted.GetPurpose()
-	if present := a.Authority(wanted.GetId()); present != nil && present.GetPurpose() != purpose {
-		return errs.New(errs.Conflict, "signing key %.16s has another purpose", wanted.GetId())
-	}
-	switch purpose {
-	case "":
-		return nil
-	case "ssh":
-	default:
-		return errs.New(errs.Invalid, "an authority is for TLS or for ssh, not for %q", clip(purpose, maxName))
-	}
-	for other := range a.Authorities() {
-		if other.GetPurpose() == purpose && other.GetState() == "active" && wanted.GetState() == "active" && other.GetId() != wanted.GetId() {
-			return errs.New(errs.Conflict, "signing key %.16s is active for ssh already", other.GetId())
-		}
-	}
-	return nil
-}
+const maxJoinTokens = 1000
 
 // putSealedKey replaces the key with a higher version derived from the current one. The second of two updates based on the same version
-// is refused, since it would undo the first. So is a key that cannot decrypt all secrets and zone keys.
+// is refused, since it would undo the first. So is a key that cannot decrypt all secrets, zone keys and authorities.
 func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 	wanted, present := c.GetKey(), a.SealedKey()
 	switch {
@@ -87,6 +40,10 @@ func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 	if name := a.leavesZoneKeyBehind(wanted); name != "" {
 		return errs.New(errs.Conflict, "data key %d cannot decrypt zone key %s", wanted.GetNewest(), name).
 			WithHint("the zone key was made while the data key was rotated: try again")
+	}
+	if id := a.leavesAuthorityBehind(wanted); id != "" {
+		return errs.New(errs.Conflict, "data key %d cannot decrypt signing key %.16s", wanted.GetNewest(), id).
+			WithHint("the signing key was made while the data key was rotated: try again")
 	}
 	a.PutSealedKey(proto.CloneOf(wanted))
 	return nil

@@ -54,7 +54,8 @@ func (r *Ring) Oldest() uint64 { return r.keys[len(r.keys)-1].version }
 // Rotated returns a ring with a fresh key before all others. A ring of eight keys is full: errs.Exhausted.
 func (r *Ring) Rotated() (*Ring, error) {
 	if len(r.keys) == maxKeys {
-		return nil, errs.New(errs.Exhausted, "cannot rotate data key: %d rotations before it were never completed", maxKeys-1)
+		return nil, errs.New(errs.Exhausted, "cannot rotate data key: %d rotations before it were never completed", maxKeys-1).
+			WithHint("the servers complete them by themselves: try again in a few minutes")
 	}
 	return &Ring{keys: append([]dataKey{newKey(r.Version() + 1)}, r.keys...)}, nil
 }
@@ -77,12 +78,20 @@ func (r *Ring) Seal(purpose string, plain []byte) ([]byte, error) {
 	return aead.Seal(out, out[8:], plain, []byte(purpose)), nil
 }
 
+// KeyVersion returns the version of the data key that sealed a ciphertext, or 0 if it is none.
+func KeyVersion(sealed []byte) uint64 {
+	if len(sealed) < overhead {
+		return 0
+	}
+	return binary.BigEndian.Uint64(sealed)
+}
+
 // Open decrypts what Seal made for the same purpose. The error is of kind errs.Internal: the state and the key do not fit.
 func (r *Ring) Open(purpose string, sealed []byte) ([]byte, error) {
 	if len(sealed) < overhead {
 		return nil, errs.New(errs.Internal, "cannot open sealed %s: too short", purpose)
 	}
-	version := binary.BigEndian.Uint64(sealed)
+	version := KeyVersion(sealed)
 	for _, k := range r.keys {
 		if k.version != version {
 			continue

@@ -22,6 +22,8 @@ const (
 	LevelRevocations = 5
 	// LevelLostMachines lets a provider move while its only machines were never launched.
 	LevelLostMachines = 5
+	// LevelAuthorities merges concurrent changes of an authority, and keeps its private key decryptable.
+	LevelAuthorities = 5
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
