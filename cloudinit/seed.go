@@ -9,6 +9,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// MaxPins bounds [Seed.CAPins].
+const MaxPins = 8
+
 // Seed is what the stub is rendered from.
 type Seed struct {
 	// ClusterID and MachineID name the machine: lower-case letters, digits and hyphens.
@@ -19,7 +22,7 @@ type Seed struct {
 	JoinToken, BeaconToken string
 	// FQDN without a final dot; its first label becomes the hostname.
 	FQDN string
-	// CAPins are base64 SHA-256 hashes of CA public keys (RFC 7469 section 2.4); one to eight.
+	// CAPins are base64 SHA-256 hashes of CA public keys (RFC 7469 section 2.4); one to [MaxPins].
 	CAPins []string
 	// APIEndpoints serve the agent and take beacons, AgentEndpoints take the agent's sessions: host:port, one to sixteen.
 	APIEndpoints, AgentEndpoints []string
@@ -56,7 +59,7 @@ func (s Seed) validate() error {
 		return invalid("beacon token: it must not be the join token")
 	case len(s.FQDN) > 253 || !namePattern.MatchString(s.FQDN):
 		return invalid("fqdn %q", s.FQDN)
-	case len(s.CAPins) == 0 || len(s.CAPins) > 8:
+	case len(s.CAPins) == 0 || len(s.CAPins) > MaxPins:
 		return invalid("number of CA pins %d", len(s.CAPins))
 	case len(s.AgentSHA256) == 0:
 		return invalid("agent hashes: there are none")

@@ -58,7 +58,7 @@ func (s *Server) openNode(ctx context.Context, group *errgroup.Group) (err error
 		return err
 	}
 	raft := consensus.Config{
-		Name: s.config.Name, Address: s.config.hostPort(s.config.Ports.Member), DataDir: s.raftDir(),
+		Name: s.config.Name, Address: s.config.hostPort(s.config.Ports.Member), DataDir: s.raftDir(), MustExist: s.remembered != nil,
 		Listener: s.listener.Raft(), Dial: s.dialRaft, Conns: s.conns,
 		Store: s.store, FSM: fsm.New(s.store, featureLevel, s.config.Logger.With("part", "fsm")),
 		Fatal: s.die, Logger: s.config.Logger.With("part", "raft"),

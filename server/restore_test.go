@@ -65,6 +65,12 @@ func newTrio(t *testing.T) *trio {
 // join starts a further member, which begins the cluster if it is the first.
 func (c *trio) join(name string) *running {
 	c.t.Helper()
+	return c.start(c.config(name))
+}
+
+// config returns the configuration of a further member.
+func (c *trio) config(name string) Config {
+	c.t.Helper()
 	config := Config{
 		Name: name, DataDir: c.t.TempDir(), CacheDir: c.t.TempDir(), AgentDir: c.agents, Advertise: "127.0.0.1",
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
@@ -73,15 +79,20 @@ func (c *trio) join(name string) *running {
 		patience: c.patience, NonVoting: c.nonVoting,
 	}
 	for _, m := range c.members {
-		token, err := provisionrv1.NewClusterServiceClient(m.api).CreateJoinToken(c.t.Context(), &provisionrv1.CreateJoinTokenRequest{})
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		config.JoinToken, config.JoinAddress = token.GetToken(), m.config.hostPort(m.config.Ports.API)
+		config.JoinToken, config.JoinAddress = m.joinToken(c.t), m.config.hostPort(m.config.Ports.API)
 		break
 	}
 	config.Bootstrap = len(c.members) == 0
-	return c.start(config)
+	return config
+}
+
+func (m *running) joinToken(t *testing.T) string {
+	t.Helper()
+	token, err := provisionrv1.NewClusterServiceClient(m.api).CreateJoinToken(t.Context(), &provisionrv1.CreateJoinTokenRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token.GetToken()
 }
 
 // start runs a member until it is ready.

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/pki"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/ca"
@@ -30,6 +31,14 @@ func (k *keyed) plan(commands []*raftlogv1.Command, err error) []*raftlogv1.Comm
 		k.t.Fatal(err)
 	}
 	return commands
+}
+
+// rotateAtOnce makes a new authority and retires the others.
+func (k *keyed) rotateAtOnce() {
+	k.t.Helper()
+	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))...)
+	due, _, _, err := k.cas["a"].Due()
+	k.commit(k.plan(due, err)...)
 }
 
 // signs checks that the oldest and the newest authority can still be decrypted.
@@ -72,9 +81,7 @@ func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 func TestLateResealDoesNotTrustARetiredAuthorityAgain(t *testing.T) {
 	k := newSharedKey(t)
 	late := k.plan(k.cas["a"].Evict("c"))
-	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))...)
-	due, _, _, err := k.cas["a"].Due()
-	k.commit(k.plan(due, err)...)
+	k.rotateAtOnce()
 	k.commit(late[:len(late)-1]...)
 	if trusted := k.cas["a"].Authorities(); len(trusted) != 1 {
 		t.Errorf("%d authorities are trusted", len(trusted))
@@ -111,18 +118,14 @@ func TestLostAuthorityBlocksNoRemoval(t *testing.T) {
 	}
 	k.store.Publish()
 	k.commit(k.plan(k.cas["a"].Evict("c"))...)
-	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))...)
-	due, _, _, err := k.cas["a"].Due()
-	k.commit(k.plan(due, err)...)
+	k.rotateAtOnce()
 	k.signs()
 }
 
 func TestRetiredAuthoritiesMakeRoom(t *testing.T) {
 	k := newSharedKey(t)
 	for range 70 {
-		k.commit(k.plan(k.cas["a"].Rotate(time.Now()))...)
-		due, _, _, err := k.cas["a"].Due()
-		k.commit(k.plan(due, err)...)
+		k.rotateAtOnce()
 	}
 	k.signs()
 }
@@ -134,5 +137,37 @@ func TestInterruptedSSHRotationCanBeRepeated(t *testing.T) {
 	k.commit(k.plan(k.cas["a"].RotateSSH(time.Now()))...)
 	if due, _, _, err := k.cas["a"].Due(); err != nil || len(due) != 1 {
 		t.Errorf("want one key to retire, got %d, %v", len(due), err)
+	}
+}
+
+func TestUrgentRotationShortensEarlierOnes(t *testing.T) {
+	k := newSharedKey(t)
+	k.commit(k.plan(k.cas["a"].Rotate(time.Now().Add(30 * 24 * time.Hour)))...)
+	k.rotateAtOnce()
+	if trusted := k.cas["a"].Authorities(); len(trusted) != 1 {
+		t.Errorf("%d authorities are trusted", len(trusted))
+	}
+}
+
+func TestManyAuthoritiesFitIntoUserData(t *testing.T) {
+	k := newSharedKey(t)
+	first := k.cas["a"].Pins()[0]
+	for range 12 {
+		k.commit(k.plan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))...)
+	}
+	if pins := k.cas["a"].Pins(); len(pins) != cloudinit.MaxPins || !slices.Contains(pins, first) {
+		t.Errorf("got %q, want %d pins with that of the servers' authority %s", pins, cloudinit.MaxPins, first)
+	}
+}
+
+func TestInterruptedRotationStillRetiresTheOldAuthority(t *testing.T) {
+	k := newSharedKey(t)
+	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))[0])
+	due, _, _, err := k.cas["a"].Due()
+	k.commit(k.plan(due, err)...)
+	for _, a := range k.cas["a"].Authorities() {
+		if a.GetSigns() == (a.GetUntil() != nil) {
+			t.Errorf("signs: %t, until %v", a.GetSigns(), a.GetUntil())
+		}
 	}
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/sha256"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -86,17 +87,11 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 	if err != nil {
 		return nil, err
 	}
-	others := 0
-	for m := range snapshot.Members() {
-		if m.GetMetadata().GetName() != req.Name && !m.GetNonVoting() {
-			others++
-		}
-	}
-	if others == 0 {
-		return nil, errs.New(errs.Conflict, "cannot remove the only member that votes").WithHint("join another voting server first")
-	}
 	version := snapshot.Version()
 	if snapshot.Member(req.Name) != nil {
+		if err := s.checkMajorityWithout(ctx, req.Name); err != nil {
+			return nil, err
+		}
 		if !req.Abandon {
 			if err := checkNotOwner(snapshot, req.Name); err != nil {
 				return nil, err
@@ -125,6 +120,34 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 		version = written
 	}
 	return &provisionrv1.WriteResponse{Version: version}, nil
+}
+
+// checkMajorityWithout refuses to remove a voter if the others could not go on. A removed server does not return to help them.
+func (s *clusterService) checkMajorityWithout(ctx context.Context, leaving string) error {
+	members, err := s.Raft.Members(ctx)
+	if err != nil {
+		return err
+	}
+	var up, down []string
+	for _, m := range members {
+		switch name := m.GetMember().GetMetadata().GetName(); {
+		case name == leaving && !m.GetVoter():
+			return nil
+		case name == leaving, !m.GetVoter():
+		case m.GetHealth() == "alive" && m.GetFault() == "":
+			up = append(up, name)
+		default:
+			down = append(down, name)
+		}
+	}
+	if len(up) > len(down) {
+		return nil
+	}
+	if len(down) == 0 {
+		return errs.New(errs.Conflict, "cannot remove the only member that votes").WithHint("join another voting server first, and wait until it has its vote")
+	}
+	return errs.New(errs.Unavailable, "cannot remove %s now: the other servers would have no majority without %s", leaving, strings.Join(down, ", ")).
+		WithHint("repair or remove the failed servers first; `provisionr cluster members` shows what is wrong")
 }
 
 // RemoveMember removes a member under the same rules as the API call. It never abandons machines.

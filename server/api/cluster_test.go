@@ -106,6 +106,7 @@ func TestJoin(t *testing.T) {
 
 	// Its removal takes its keys away.
 	admins := provisionrv1.NewClusterServiceClient(c.as(admin))
+	c.removed = nil // Joining removed any earlier server of that name.
 	_, err = admins.RemoveMember(t.Context(), &provisionrv1.RemoveMemberRequest{Name: "b"})
 	c.ok(err)
 	if _, err := other.MachineToken("m-1", 1); err == nil {

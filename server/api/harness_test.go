@@ -105,7 +105,11 @@ func (c *cluster) Sync(ctx context.Context, _ provisionrv1.Consistency) error {
 }
 func (c *cluster) Leader() string { return "a" }
 func (c *cluster) Members(context.Context) ([]*provisionrv1.MemberStatus, error) {
-	return []*provisionrv1.MemberStatus{{Member: c.store.Read().Member("a"), Leader: true}}, nil
+	var all []*provisionrv1.MemberStatus
+	for m := range c.store.Read().Members() {
+		all = append(all, &provisionrv1.MemberStatus{Member: m, Leader: len(all) == 0, Voter: true, Health: "alive"})
+	}
+	return all, nil
 }
 func (c *cluster) RemoveMember(_ context.Context, name string) error {
 	c.removed = append(c.removed, name)

@@ -17,6 +17,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 type joinService struct {
@@ -54,6 +55,12 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 	if err := s.useToken(ctx, caller, snapshot.JoinToken(req.TokenId), req); err != nil {
 		return nil, err
 	}
+	if snapshot.Member(name).GetKeyFingerprint() != fingerprint {
+		// Raft may still count an earlier server of this name. With its vote, an empty log could elect a leader that lacks writes.
+		if err := s.Raft.RemoveMember(ctx, name); err != nil {
+			return nil, err
+		}
+	}
 	chain, err := s.Authority.IssueServer(name, key, hostsOf(req.Member))
 	if err != nil {
 		return nil, err
@@ -64,8 +71,11 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 		DnsAddress: req.Member.DnsAddress, SealingKey: req.Member.SealingKey, FeatureLevel: req.Member.FeatureLevel,
 		Version: req.Member.Version, NetworkHosts: req.Member.NetworkHosts, KeyFingerprint: fingerprint, NonVoting: req.Member.NonVoting,
 	}
-	put := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: member}}}
-	if _, err := s.Proposer.Do(ctx, caller, newID(), put); err != nil {
+	put := &raftlogv1.PutMember{Member: member}
+	if snapshot.FeatureLevel() >= state.LevelRevocations {
+		put.JoinToken = req.TokenId
+	}
+	if _, err := s.Proposer.Do(ctx, caller, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: put}}); err != nil {
 		return nil, err
 	}
 	if err := s.admit(ctx, caller, name, req.Member.SealingKey); err != nil {

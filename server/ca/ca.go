@@ -6,9 +6,11 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -136,10 +138,15 @@ func (a *CA) Roots() []*x509.Certificate {
 // RootsPEM returns Roots in PEM.
 func (a *CA) RootsPEM() []byte { return pki.EncodeCerts(a.Roots()...) }
 
-// Pins returns the pins of all trusted authorities.
+// Pins returns the pins of the trusted authorities. If user-data cannot hold all, it keeps the oldest, which certify the servers next.
 func (a *CA) Pins() []string {
+	roots := a.Roots()
+	if len(roots) > cloudinit.MaxPins {
+		slices.SortFunc(roots, func(x, y *x509.Certificate) int { return x.NotBefore.Compare(y.NotBefore) })
+		roots = roots[:cloudinit.MaxPins]
+	}
 	var pins []string
-	for _, root := range a.Roots() {
+	for _, root := range roots {
 		pins = append(pins, pki.SPKIPin(root))
 	}
 	return pins

@@ -43,10 +43,10 @@ func (a *CA) Rotate(until time.Time) ([]*raftlogv1.Command, error) {
 	return append([]*raftlogv1.Command{putAuthority(row)}, scheduleRetirement(records, "", until)...), nil
 }
 
-// scheduleRetirement returns the commands that set when the active authorities of a purpose stop being trusted.
+// scheduleRetirement returns the commands that set when the active authorities of a purpose stop being trusted, at the latest.
 func scheduleRetirement(records Records, purpose string, until time.Time) (commands []*raftlogv1.Command) {
 	for row := range records.Authorities() {
-		if row.GetPurpose() == purpose && row.GetState() == Active && row.GetUntil() == nil {
+		if row.GetPurpose() == purpose && row.GetState() == Active && (row.GetUntil() == nil || row.GetUntil().AsTime().After(until)) {
 			row = proto.CloneOf(row)
 			row.Until = timestamppb.New(until)
 			commands = append(commands, putAuthority(row))
@@ -62,7 +62,7 @@ const renewAuthority = pki.MaxUserTTL + 30*24*time.Hour
 // commands lock out clients that have not received a newer authority.
 func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time, err error) {
 	records, now := a.config.State(), a.config.Now()
-	_, newest, err := a.active(records, pki.User)
+	current, newest, err := a.active(records, pki.User)
 	if err != nil {
 		return nil, false, time.Time{}, err
 	}
@@ -73,7 +73,14 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 	for row := range records.Authorities() {
 		end := row.GetUntil().AsTime()
 		switch {
-		case row.GetUntil() == nil || row.GetState() == Retired:
+		case row.GetState() == Retired:
+		case row.GetUntil() == nil:
+			// A rotation was interrupted, or is under way. Its own date is earlier, and wins.
+			if cert, err := a.parse(row); err == nil && row.GetPurpose() == "" && row != current {
+				row = proto.CloneOf(row)
+				row.Until = timestamppb.New(cert.NotAfter)
+				return []*raftlogv1.Command{putAuthority(row)}, false, now, nil
+			}
 		case end.After(now):
 			if end.Before(next) {
 				next = end

@@ -70,7 +70,7 @@ func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purposeSSH && row.GetState() == Prepared {
 			if len(retire) > 0 {
-				return retire, nil // The previous call was interrupted.
+				return retire, nil // The previous call was interrupted, or allowed more time.
 			}
 			return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
 		}

@@ -26,6 +26,8 @@ type Config struct {
 	Address string
 	// DataDir holds log, votes and snapshots; it is made if it does not exist. Required.
 	DataDir string
+	// MustExist refuses an empty DataDir. A member that has lost its log would vote as if it had never acknowledged a write.
+	MustExist bool
 	// Listener accepts Raft streams of members, past their handshake. Required; Close closes it.
 	Listener net.Listener
 	// Dial opens a Raft stream to the named member at an address; the name is empty where it is not known. Required.

@@ -72,6 +72,10 @@ func Open(c Config) (*Node, error) {
 
 func (n *Node) start() error {
 	c := n.config
+	if exists, err := raft.HasExistingState(n.storage.cache, n.storage.votes, n.storage.snapshots); c.MustExist && err == nil && !exists {
+		return errs.New(errs.Conflict, "cannot start: this server is a member, but %s holds no log", c.DataDir).
+			WithHint("check that its disk is mounted; %s", damagedHint)
+	}
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: &streams{Listener: c.Listener, node: n}, MaxPool: 3, Timeout: rpcTimeout, Logger: newLogger(c.Logger, "transport"),
 		// This turns pipelining off. In raft v1.7.3 a pipeline can deadlock when a follower rejects a request; replication to that

@@ -88,7 +88,7 @@ func checkRestorable(before, saved *state.Snapshot) error {
 // namesClash refuses a snapshot that needs a name server to be renamed while some members would not understand that.
 func namesClash(before, saved *state.Snapshot) error {
 	for m := range before.Members() {
-		if renamed := withFreeName(m, saved); renamed != m && fsm.Needs(putMember(renamed)) > before.FeatureLevel() {
+		if renamed := withFreeName(m, saved); renamed != m && fsm.Needs(putMember(renamed, saved)) > before.FeatureLevel() {
 			return errs.New(errs.Conflict, "the snapshot uses the name %s, which belongs to server %s today", state.NameServer(m), m.GetMetadata().GetName()).
 				WithHint("finish the upgrade of all servers, then restore again")
 		}
@@ -116,8 +116,9 @@ func nameTaken(m *provisionrv1.Member, s *state.Snapshot) bool {
 	return false
 }
 
-func putMember(m *provisionrv1.Member) *raftlogv1.Command {
-	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
+func putMember(m *provisionrv1.Member, saved *state.Snapshot) *raftlogv1.Command {
+	put := &raftlogv1.PutMember{Member: m, Reinstate: saved.Revocation(state.RevokedKey(m.GetKeyFingerprint())) != nil}
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: put}}
 }
 
 // sameKey reports whether two records of a server have the same sealing key.
@@ -126,8 +127,6 @@ func sameKey(saved, now *provisionrv1.Member) bool {
 }
 
 // carryOver returns the commands that give the saved state the current members and revocations, and an incarnation above both histories.
-//
-// A server that joined or rejoined after the snapshot ends up without a wrapped data key. Another server wraps it after the restore.
 func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
 	left, there := before.Cluster(), saved.Cluster()
 	// Serials are the base plus a positive log index, so new ones exceed all that were served.
@@ -143,21 +142,39 @@ func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
 			commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: name}}})
 		}
 	}
-	var key *raftlogv1.SealedKey
 	for m := range before.Members() {
-		commands = append(commands, putMember(withFreeName(m, saved)))
-		if name := m.GetMetadata().GetName(); saved.SealedKey().GetWrapped()[name] != nil && !sameKey(saved.Member(name), m) {
-			if key == nil {
-				key = proto.CloneOf(saved.SealedKey())
-				key.Version++
-			}
-			delete(key.Wrapped, name)
-		}
+		commands = append(commands, putMember(withFreeName(m, saved), saved))
 	}
-	if key != nil {
+	if key := currentHolders(before, saved); key != nil {
 		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: key}}})
 	}
 	return append(commands, laterRevocations(before, saved)...)
+}
+
+// formerHolder is listed among the holders of a data key so that the servers replace the key. No member can have this name.
+const formerHolder = "a removed server"
+
+// currentHolders returns the saved data key with a corrected list of its holders, or nil if the list is right. A server that joined or
+// rejoined after the snapshot is not listed; another server wraps the key for it after the restore.
+func currentHolders(before, saved *state.Snapshot) *raftlogv1.SealedKey {
+	key := proto.CloneOf(saved.SealedKey())
+	if key == nil {
+		return nil
+	}
+	// A later key means a removal, possibly of a server that joined after the snapshot.
+	exposed := before.SealedKey().GetNewest() > key.GetNewest()
+	for m := range before.Members() {
+		if name := m.GetMetadata().GetName(); key.Wrapped[name] != nil && !sameKey(saved.Member(name), m) {
+			delete(key.Wrapped, name)
+			exposed = true
+		}
+	}
+	if !exposed {
+		return nil
+	}
+	key.Version++
+	key.Wrapped[formerHolder] = []byte{0}
+	return key
 }
 
 // laterRevocations returns the commands that keep certificates revoked although the snapshot is older than their revocation.

@@ -93,7 +93,7 @@ func TestPrepare(t *testing.T) {
 	if diff := cmp.Diff(map[string]string{"a": "key a", "b": "key b", "c": "new key c"}, members); diff != "" {
 		t.Error(diff)
 	}
-	if diff := cmp.Diff([]string{"a", "d"}, slices.Sorted(maps.Keys(result.SealedKey().GetWrapped()))); diff != "" {
+	if diff := cmp.Diff([]string{"a", formerHolder, "d"}, slices.Sorted(maps.Keys(result.SealedKey().GetWrapped()))); diff != "" {
 		t.Errorf("the data key is wrapped for: %s", diff)
 	}
 	if got := result.Cluster().GetIncarnation(); got != 2 || result.Version().GetIncarnation() != 2 {
@@ -186,5 +186,16 @@ func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 		if !event.GetWarning() || !strings.Contains(event.GetMessage(), "deleted users that are back: ann") {
 			t.Errorf("event: %v", event)
 		}
+	}
+}
+
+func TestRestoreExposesNoKeyOfAServerThatCameAndWent(t *testing.T) {
+	now, saved := stateOf(t, map[string]string{"a": "key"}, "a"), stateOf(t, map[string]string{"a": "key"}, "a")
+	rotated := &raftlogv1.PutSealedKey{Key: &raftlogv1.SealedKey{Version: 2, Oldest: 2, Newest: 2}}
+	must(t, amend(now, nil, []*raftlogv1.Command{{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: rotated}}}))
+	result, _, err := prepared(t, now, saved)
+	must(t, err)
+	if result.SealedKey().GetWrapped()[formerHolder] == nil {
+		t.Error("the restored data key is not marked for replacement")
 	}
 }

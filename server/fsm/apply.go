@@ -67,7 +67,7 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	case *raftlogv1.Command_InitCluster:
 		return a.initCluster(kind.InitCluster)
 	case *raftlogv1.Command_PutMember:
-		return a.putMember(kind.PutMember.GetMember())
+		return a.putMember(kind.PutMember)
 	case *raftlogv1.Command_RemoveMember:
 		return a.removeMember(kind.RemoveMember.GetName())
 	case *raftlogv1.Command_SetFeatureLevel:

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -51,7 +50,9 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 // undo the other.
 func (a *applier) mergeAuthority(present, wanted *raftlogv1.Authority) *raftlogv1.Authority {
 	merged := proto.CloneOf(wanted)
-	merged.Until = cmp.Or(wanted.GetUntil(), present.GetUntil())
+	if until := present.GetUntil(); until != nil && (wanted.GetUntil() == nil || until.AsTime().Before(wanted.GetUntil().AsTime())) {
+		merged.Until = until
+	}
 	if slices.Index(authorityStates, wanted.GetState()) < slices.Index(authorityStates, present.GetState()) {
 		merged.State = present.GetState()
 	}

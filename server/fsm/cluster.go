@@ -42,7 +42,8 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 	return nil
 }
 
-func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
+func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
+	wanted := c.GetMember()
 	name := wanted.GetMetadata().GetName()
 	if err := checkName("member", name); err != nil {
 		return err
@@ -50,6 +51,13 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 	if !validName(state.NameServer(wanted)) {
 		return errs.New(errs.Invalid, "the name %s is too long for a server: it is %s in the zones", name, state.NameServer(wanted)).
 			WithHint("the names of servers have at most %d characters", maxName-len(state.NameServer(nil)))
+	}
+	revocation := a.Revocation(state.RevokedKey(wanted.GetKeyFingerprint()))
+	switch token := c.GetJoinToken(); {
+	case token != "" && a.JoinToken(safeKey(token)).GetUsedBy() != name:
+		return errs.New(errs.Denied, "the join token is no longer valid").WithHint("make a new one: provisionr cluster join-token")
+	case token == "" && revocation != nil && !c.GetReinstate():
+		return errs.New(errs.Denied, "server %s was removed from the cluster", name)
 	}
 	present := a.Member(name)
 	if present == nil {
@@ -81,9 +89,8 @@ func (a *applier) putMember(wanted *provisionrv1.Member) *errs.Error {
 	}
 	m.Metadata.Version = a.version
 	a.Put(m)
-	if r := a.Revocation(state.RevokedKey(m.GetKeyFingerprint())); r != nil {
-		// The member rejoined with its previous key.
-		a.Delete(r)
+	if revocation != nil {
+		a.Delete(revocation)
 	}
 	// Members appear in the zones as name servers.
 	a.names = true

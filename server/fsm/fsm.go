@@ -83,7 +83,7 @@ func (f *FSM) Apply(index uint64, entry []byte) (results []Result) {
 	e := &raftlogv1.Entry{}
 	if err := proto.Unmarshal(entry, e); err != nil {
 		f.stop(errs.New(errs.Internal, "cannot decode log entry %d: %w", index, err).
-			WithHint("the log is damaged: remove this member's raft directory and let it join again"))
+			WithHint("the log is damaged: remove this member from the cluster, delete its data directory and let it join again"))
 		return nil
 	}
 	for _, r := range e.GetRequests() {

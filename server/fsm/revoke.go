@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -22,7 +23,7 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	if a.Revocation(id) != nil {
 		return nil
 	}
-	if count(a.Revocations(), maxObjects) >= maxObjects {
+	if a.pruneRevocations(kind) >= maxObjects {
 		return full("revocations").WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
 	}
 	r := proto.CloneOf(wanted)
@@ -37,10 +38,35 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	return nil
 }
 
-// revokeServer revokes a removed server's certificates. That server has the authority's key and can issue itself new ones as long as
-// the authority is trusted.
+// pruneRevocations drops the revocations of certificates that have expired anyway, and counts the remaining ones of a kind. The
+// kinds have separate limits, so that revoked certificates cannot block the removal of a server.
+func (a *applier) pruneRevocations(kind string) (left int) {
+	// Twice the longest life allows for wrong clocks.
+	expired := a.now.AsTime().Add(-2 * pki.MaxUserTTL)
+	for r := range a.Revocations() {
+		switch own, _, _ := strings.Cut(r.GetId(), "/"); {
+		case own != kind:
+		case kind == "serial" && r.GetTime().AsTime().Before(expired):
+			a.Delete(r)
+		default:
+			left++
+		}
+	}
+	return left
+}
+
+// revokeServer revokes a removed server's certificates and join token. That server has the authority's key and can issue itself new
+// certificates as long as the authority is trusted.
 func (a *applier) revokeServer(m *provisionrv1.Member) *errs.Error {
-	if m.GetKeyFingerprint() == "" || a.FeatureLevel() < state.LevelRevocations {
+	if a.FeatureLevel() < state.LevelRevocations {
+		return nil
+	}
+	for t := range a.JoinTokens() {
+		if t.GetUsedBy() == m.GetMetadata().GetName() {
+			a.Delete(t)
+		}
+	}
+	if m.GetKeyFingerprint() == "" {
 		return nil
 	}
 	return a.revoke(&raftlogv1.Revocation{Id: state.RevokedKey(m.GetKeyFingerprint()), Subject: "server/" + m.GetMetadata().GetName()})

@@ -18,7 +18,7 @@ const (
 	// LevelWholeRequest validates the objects of a request against their combined result instead of one by one, and lets a pool
 	// omit its size.
 	LevelWholeRequest = 5
-	// LevelRevocations revokes the key of a removed server.
+	// LevelRevocations revokes the key and the join token of a removed server.
 	LevelRevocations = 5
 	// LevelLostMachines lets a provider move while its only machines were never launched.
 	LevelLostMachines = 5

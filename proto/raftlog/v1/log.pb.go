@@ -1158,8 +1158,12 @@ func (x *InitCluster) GetObjects() []*v1.Object {
 }
 
 type PutMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Member        *v1.Member             `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Member *v1.Member             `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// The ID of the token that the member joins with, if it does. The command fails if the member was removed since it used the token.
+	JoinToken string `protobuf:"bytes,2,opt,name=join_token,json=joinToken,proto3" json:"join_token,omitempty"`
+	// Lifts the revocation of the member's key, in a restore. Without this or a token, a removed member cannot store its record.
+	Reinstate     bool `protobuf:"varint,3,opt,name=reinstate,proto3" json:"reinstate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1199,6 +1203,20 @@ func (x *PutMember) GetMember() *v1.Member {
 		return x.Member
 	}
 	return nil
+}
+
+func (x *PutMember) GetJoinToken() string {
+	if x != nil {
+		return x.JoinToken
+	}
+	return ""
+}
+
+func (x *PutMember) GetReinstate() bool {
+	if x != nil {
+		return x.Reinstate
+	}
+	return false
 }
 
 type RemoveMember struct {
@@ -4608,9 +4626,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06record\x18\x03 \x01(\v2\x1b.provisionr.v1.StaticRecordR\x06record\"p\n" +
 	"\vInitCluster\x120\n" +
 	"\acluster\x18\x01 \x01(\v2\x16.provisionr.v1.ClusterR\acluster\x12/\n" +
-	"\aobjects\x18\x02 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\":\n" +
+	"\aobjects\x18\x02 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\"\x83\x01\n" +
 	"\tPutMember\x12-\n" +
-	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\"\"\n" +
+	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12#\n" +
+	"\n" +
+	"join_token\x18\x02 \x01(\tB\x04\xb0\xed\x18\x05R\tjoinToken\x12\"\n" +
+	"\treinstate\x18\x03 \x01(\bB\x04\xb0\xed\x18\x05R\treinstate\"\"\n" +
 	"\fRemoveMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"{\n" +
 	"\x11InitializeService\x12\x18\n" +

@@ -1,0 +1,36 @@
+package fsm
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestFullTableOfRevocations(t *testing.T) {
+	revoke := func(id string) *raftlogv1.Command {
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: id}}}}
+	}
+	filled := func(at time.Time) *world {
+		w := initialised(t)
+		tx := w.store.Begin()
+		for i := range maxObjects {
+			tx.Put(&raftlogv1.Revocation{Id: state.RevokedSerial(fmt.Sprint(i)), Time: timestamppb.New(at)})
+		}
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		w.store.Publish()
+		return w
+	}
+	recent := filled(start.Add(-pki.MaxUserTTL))
+	recent.refuse(errs.Exhausted, revoke(state.RevokedSerial("ff")))
+	recent.must(revoke(state.RevokedKey("ff")))
+	filled(start.Add(-3 * pki.MaxUserTTL)).must(revoke(state.RevokedSerial("ff")))
+}

@@ -1,0 +1,119 @@
+package server
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/ca"
+)
+
+// A voter with an empty log could elect a leader that lacks acknowledged writes.
+func TestEmptyServerInheritsNoVote(t *testing.T) {
+	for name, recordDeleted := range map[string]bool{"the same token again": false, "after an interrupted removal": true} {
+		t.Run(name, func(t *testing.T) {
+			c := newTrio(t)
+			a, _, old := c.join("a"), c.join("b"), c.join("c")
+			old.stop()
+			config := old.config
+			config.DataDir = t.TempDir()
+			if recordDeleted {
+				remove := &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}}
+				if err := a.commit(t.Context(), remove); err != nil {
+					t.Fatal(err)
+				}
+				config.JoinToken = a.joinToken(t)
+			}
+			if err := ensureMembership(t, config); err != nil {
+				t.Fatal(err)
+			}
+			members, _ := c.leader().node.Members(t.Context())
+			if last := members[len(members)-1]; nameOf(last) != "c" || last.GetVoter() {
+				t.Errorf("before it has started: %v", last)
+			}
+			c.start(config) // This waits for its vote.
+		})
+	}
+}
+
+func TestServerWithoutItsLogDoesNotStart(t *testing.T) {
+	c := newTrio(t)
+	a := c.join("a")
+	c.eventually("the server list is saved", func() error {
+		_, err := os.Stat(filepath.Join(a.id.dir, knownFile))
+		return err
+	})
+	a.stop()
+	if err := os.RemoveAll(a.raftDir()); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if err := Run(ctx, a.config); !errs.Is(err, errs.Conflict) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+}
+
+func TestRemovedServerCannotReturn(t *testing.T) {
+	c := newTrio(t)
+	a, b := c.join("a"), c.join("b")
+	if _, err := provisionrv1.NewClusterServiceClient(a.api).RemoveMember(t.Context(), &provisionrv1.RemoveMemberRequest{Name: "b"}); err != nil {
+		t.Fatal(err)
+	}
+	c.ends(b)
+	config := b.config
+	config.DataDir = t.TempDir()
+	if err := ensureMembership(t, config); !errs.Is(err, errs.Denied) {
+		t.Errorf("joining with the used token: %v", err)
+	}
+	// The last step of a join that began before the removal.
+	token, err := ca.ParseServerToken(b.config.JoinToken)
+	if err == nil {
+		err = a.commit(t.Context(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: b.self(), JoinToken: token.ID}}})
+	}
+	if !errs.Is(err, errs.Denied) {
+		t.Errorf("a late join: %v", err)
+	}
+	update := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: b.self()}}}
+	if err := a.commit(t.Context(), update); !errs.Is(err, errs.Denied) {
+		t.Errorf("a late update of its record: %v", err)
+	}
+}
+
+func TestRemovalThatCostsTheMajorityIsRefused(t *testing.T) {
+	c := newTrio(t)
+	a, _, down := c.join("a"), c.join("b"), c.join("c")
+	down.stop()
+	_, err := provisionrv1.NewClusterServiceClient(a.api).RemoveMember(t.Context(), &provisionrv1.RemoveMemberRequest{Name: "b"})
+	if !errs.Is(errs.FromRPC(err), errs.Unavailable) || a.store.Read().Member("b") == nil {
+		t.Errorf("removing b while c is down: %v", err)
+	}
+}
+
+func TestLearnerDoesNotReplaceTheOnlyVoter(t *testing.T) {
+	c := newTrio(t)
+	a := c.join("a")
+	if err := ensureMembership(t, c.config("b")); err != nil {
+		t.Fatal(err)
+	}
+	_, err := provisionrv1.NewClusterServiceClient(a.api).RemoveMember(t.Context(), &provisionrv1.RemoveMemberRequest{Name: "a"})
+	if !errs.Is(errs.FromRPC(err), errs.Conflict) || a.store.Read().SealedKey().GetWrapped()["a"] == nil {
+		t.Errorf("removing a before b has started: %v", err)
+	}
+}
+
+// ensureMembership makes only the first step of a start, which joins if the data directory is empty.
+func ensureMembership(t *testing.T, config Config) error {
+	s, release, err := open(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	_, err = s.ensureMembership(t.Context())
+	return err
+}
