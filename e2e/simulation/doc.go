@@ -1,12 +1,13 @@
 // Package simulation tests the whole system in one process and in virtual time: three real servers, a real agent on every machine of
-// the simulated cloud, and an operator who uses the API. Run it with `make simulate`.
+// the simulated cloud, and operators who change pools, replace servers and rotate keys through the API. Run it with `make simulate`.
 //
-// A run alternates between storms, in which faults overlap with the operator's changes, and calm, in which everything must converge.
+// A run alternates between storms, in which faults overlap with the operators' changes, and calm, in which everything must converge.
 // These invariants hold throughout:
 //   - No machine is launched twice, and no machine that nobody disturbed is terminated.
 //   - No healthy machine is interrupted while its pool's budget is used up.
 //   - No command of a workflow runs twice.
 //   - No server's state goes back while it runs, and all apply the same requests at the same positions of the log.
+//   - Every authority's private key can be decrypted.
 //   - No address has two PTR records, and no server's zone serial goes back while it runs.
 //
 // After each storm the cloud has exactly the machines that were asked for, all run the last acknowledged version, every server has

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/seal"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -47,6 +48,11 @@ func (m *member) checkHistory(store *state.Store, ended <-chan struct{}) {
 		if s.Version().GetIndex() < seen {
 			m.violation("the state of %s went back from %d to %v", m.config.Name, seen, s.Version())
 		}
+		for a := range s.Authorities() {
+			if key, used := s.SealedKey(), seal.KeyVersion(a.GetSealedKey()); key != nil && used < key.GetOldest() {
+				m.violation("%s has lost data key %d, which authority %.16s needs", m.config.Name, used, a.GetId())
+			}
+		}
 		for e := range s.Events(seen) {
 			at := [2]uint64{e.GetVersion().GetIndex(), uint64(e.GetVersion().GetSub())}
 			if first := m.history[at]; first != nil && first.GetRequestId() != e.GetRequestId() {
@@ -68,6 +74,9 @@ func (w *world) converged() error {
 	s := w.state()
 	if err := errors.Join(w.poolsConverged(s), w.cloudConverged(s)); err != nil {
 		return err
+	}
+	if key := s.SealedKey(); key.GetOldest() != key.GetNewest() || len(key.GetWrapped()) != len(w.members) {
+		return fmt.Errorf("%d servers have the data keys %d to %d", len(key.GetWrapped()), key.GetOldest(), key.GetNewest())
 	}
 	var want bytes.Buffer
 	w.check(s.Save(&want))

@@ -47,9 +47,10 @@ type pool struct {
 // call repeats a request with one ID, at one server after another, until it is accepted or refused.
 func (w *world) call(what string, request func(ctx context.Context, api *grpc.ClientConn, id string) error) (err error) {
 	w.requests++
-	for try := 0; try < 1000 && sleep(w.t.Context(), time.Second); try++ {
+	number := w.requests
+	for try := 0; try < 1000 && !w.t.Failed() && sleep(w.t.Context(), time.Second); try++ {
 		ctx, cancel := context.WithTimeout(w.t.Context(), 20*time.Second)
-		err = errs.FromRPC(request(ctx, w.members[(w.requests+try)%len(w.members)].api, fmt.Sprint("request-", w.requests)))
+		err = errs.FromRPC(request(ctx, w.members[(number+try)%len(w.members)].api, fmt.Sprint("request-", number)))
 		cancel()
 		w.log.Info("operator", "request", what, "error", err)
 		if err == nil || errs.Is(err, errs.Conflict) || errs.Is(err, errs.NotFound) || errs.Is(err, errs.Invalid) {

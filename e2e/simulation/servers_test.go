@@ -20,7 +20,6 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/internal/pki"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/consensus"
 	"github.com/provisionr/provisionr/server/provider"
@@ -31,7 +30,7 @@ import (
 // raftTimeout is six times the real one, because heartbeats would otherwise take most of the CPU time.
 const raftTimeout = 3 * time.Second
 
-// member is a server. Only the test's main goroutine starts and stops it.
+// member is a server.
 type member struct {
 	*world
 	address netip.Addr
@@ -42,8 +41,8 @@ type member struct {
 	process *endpoint
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	// diskFailed allows the current process to exit by itself.
-	diskFailed bool
+	// diskFailed and inMaintenance allow the current process to exit by itself.
+	diskFailed, inMaintenance bool
 
 	store *state.Store
 	zones *zone.Set
@@ -63,9 +62,7 @@ func (w *world) startCluster() {
 			Bootstrap: i == 0, Admin: func(c server.Credentials) error { admin = c; return nil },
 		}}
 		if i > 0 {
-			token, err := provisionrv1.NewClusterServiceClient(w.members[0].api).CreateJoinToken(w.t.Context(), &provisionrv1.CreateJoinTokenRequest{})
-			w.check(err)
-			m.config.JoinToken, m.config.JoinAddress = token.GetToken(), w.members[0].address.String()+":7443"
+			m.config.JoinToken, m.config.JoinAddress = w.joinToken(), w.members[0].apiAddress()
 		}
 		w.members = append(w.members, m)
 		m.start()
@@ -74,6 +71,8 @@ func (w *world) startCluster() {
 		m.dialAPI(admin)
 	}
 }
+
+func (m *member) apiAddress() string { return m.address.String() + ":7443" }
 
 func (m *member) dialAPI(admin server.Credentials) {
 	certificate, err := tls.X509KeyPair(admin.Certificate, admin.Key)
@@ -84,7 +83,7 @@ func (m *member) dialAPI(admin server.Credentials) {
 		Certificate: func() (*tls.Certificate, error) { return &certificate, nil }, Roots: func() []*x509.Certificate { return roots },
 	})
 	m.check(err)
-	m.api, err = grpc.NewClient("passthrough:///"+m.address.String()+":7443", grpc.WithTransportCredentials(credentials.NewTLS(config)),
+	m.api, err = grpc.NewClient("passthrough:///"+m.apiAddress(), grpc.WithTransportCredentials(credentials.NewTLS(config)),
 		grpc.WithContextDialer(m.net.attach(netip.MustParseAddr("127.90.0.100")).dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Second, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: time.Minute}))
 	m.check(err)
@@ -122,7 +121,7 @@ func (m *member) start() {
 		defer close(m.ended)
 		err := server.Run(ctx, config)
 		config.Logger.Info("the server has ended", "error", err)
-		if ctx.Err() == nil && !m.diskFailed {
+		if ctx.Err() == nil && !m.diskFailed && !m.inMaintenance {
 			m.violation("%s ended by itself: %v", config.Name, err)
 		}
 		process.kill()
@@ -130,7 +129,6 @@ func (m *member) start() {
 			m.check(os.RemoveAll(config.DataDir))
 		}
 	}()
-	synctest.Wait()
 }
 
 // stop asks the server to end and waits for that.

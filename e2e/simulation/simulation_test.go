@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -33,6 +32,7 @@ const (
 	stormLength     = 10 * time.Minute
 	faultsPerStorm  = 25
 	changesPerStorm = 8
+	tasksPerStorm   = 3
 	// longestFault exceeds the time after which a silent machine is replaced.
 	longestFault = 12 * time.Minute
 	// patience is how long convergence may take after the last repair.
@@ -137,7 +137,7 @@ func (w *world) logEvents() {
 	}
 }
 
-// storm injects overlapping faults while the operator makes changes. It returns when all are repaired and acknowledged.
+// storm injects overlapping faults while the operators make changes. It returns when all are repaired and acknowledged.
 func (w *world) storm(random *rand.Rand) {
 	type step struct {
 		at time.Duration
@@ -155,19 +155,27 @@ func (w *world) storm(random *rand.Rand) {
 	}
 	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 
-	var operator sync.WaitGroup
-	operator.Go(func() {
-		for range changesPerStorm {
-			time.Sleep(upTo(random, 2*stormLength/changesPerStorm))
-			w.change(random)
-		}
-	})
+	operators := 0
+	operate := func(times time.Duration, do func(*rand.Rand)) {
+		operators++
+		go func() {
+			for range times {
+				time.Sleep(upTo(random, 2*stormLength/times))
+				do(random)
+			}
+			operators--
+		}()
+	}
+	operate(changesPerStorm, w.change)
+	operate(tasksPerStorm, w.maintain)
 	began := time.Now()
 	for _, s := range steps {
 		time.Sleep(time.Until(began.Add(s.at)))
 		s.do()
 	}
-	operator.Wait()
+	for ; operators > 0; time.Sleep(20 * time.Second) {
+		w.startServers()
+	}
 }
 
 // calm waits for convergence, and ends the run if any invariant was violated.
