@@ -5,6 +5,7 @@ package controlplane
 import (
 	"context"
 	"fmt"
+	"os"
 	"syscall"
 	"testing"
 
@@ -35,6 +36,19 @@ func TestUpgradeAndRollback(t *testing.T) {
 				}
 			}
 		})
+	})
+
+	t.Run("replacing a server in between", func(t *testing.T) {
+		c := newCluster(t, previousRelease, newNodes(t, 3))
+		upgraded, replaced := c.nodes[0], c.nodes[2]
+		c.rollingRestart(c.nodes[:1], currentRelease)
+		replaced.stop(syscall.SIGKILL)
+		c.cli(upgraded, "cluster remove --yes "+replaced.name)
+		check(t, os.RemoveAll(replaced.data()))
+		c.join(replaced, upgraded)
+		c.leader()
+		// This needs the signing key, which the previous release must still be able to decrypt.
+		c.cli(c.nodes[1], "cluster remove --yes "+replaced.name)
 	})
 
 	t.Run("feature level", func(t *testing.T) {
