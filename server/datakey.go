@@ -181,7 +181,8 @@ func (k *dataKey) reportWaiting(ctx context.Context, f keyFaults) {
 	}
 }
 
-// repair wraps the data key for members that lack it. Instead it completes an unfinished rotation, or rotates a key that a non-member has.
+// repair completes an unfinished rotation, or replaces a data key that a non-member has. Otherwise it wraps the key for members that
+// lack it.
 func (k *dataKey) repair(ctx context.Context, f keyFaults) error {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()

@@ -133,8 +133,12 @@ func TestRetiredAuthoritiesMakeRoom(t *testing.T) {
 func TestInterruptedSSHRotationCanBeRepeated(t *testing.T) {
 	k := newSharedKey(t)
 	k.commit(k.must(k.cas["a"].EnsureSSHAuthority()))
-	k.commit(k.plan(k.cas["a"].RotateSSH(time.Now()))[0])
+	first := k.plan(k.cas["a"].RotateSSH(time.Now()))[0]
+	k.commit(first)
 	k.commit(k.plan(k.cas["a"].RotateSSH(time.Now()))...)
+	if got := k.store.Read().Authority(first.GetPutAuthority().GetAuthority().GetId()).GetState(); got != ca.Retired {
+		t.Errorf("the key of the first attempt is %s", got)
+	}
 	if due, _, _, err := k.cas["a"].Due(); err != nil || len(due) != 1 {
 		t.Errorf("want one key to retire, got %d, %v", len(due), err)
 	}

@@ -64,23 +64,28 @@ func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 
 // RotateSSH returns the commands that prepare a new SSH authority. Machines trust it immediately, but it starts signing, and the
 // current one is retired, only at until. By then every machine trusts it, except those that were offline the whole time.
+//
+// It replaces an earlier rotation only if that was interrupted or would end later. That one's key may be compromised too.
 func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	retire := scheduleRetirement(records, purposeSSH, until)
+	var superseded []*raftlogv1.Command
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purposeSSH && row.GetState() == Prepared {
-			if len(retire) > 0 {
-				return retire, nil // The previous call was interrupted, or allowed more time.
-			}
-			return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
+			row = proto.CloneOf(row)
+			row.State = Retired
+			superseded = append(superseded, putAuthority(row))
 		}
+	}
+	if len(superseded) > 0 && len(retire) == 0 {
+		return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
 	}
 	next, err := a.newSSHAuthority(records)
 	if err != nil {
 		return nil, err
 	}
 	next.State = Prepared
-	return append([]*raftlogv1.Command{putAuthority(next)}, retire...), nil
+	return slices.Concat([]*raftlogv1.Command{putAuthority(next)}, superseded, retire), nil
 }
 
 func (a *CA) newSSHAuthority(records Records) (*raftlogv1.Authority, error) {
