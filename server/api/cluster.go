@@ -101,9 +101,11 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 			return nil, err
 		}
 		remove := &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: req.Name}}}
-		if version, err = s.write(ctx, "", remove); err != nil {
+		// An earlier attempt may arrive late and delete the record first.
+		if _, err := s.write(ctx, "", remove); err != nil && !errs.Is(err, errs.NotFound) {
 			return nil, err
 		}
+		version = s.State.Read().Version()
 	}
 	if err := s.Raft.RemoveMember(ctx, req.Name); err != nil {
 		return nil, err

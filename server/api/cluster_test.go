@@ -395,3 +395,25 @@ func TestEvents(t *testing.T) {
 		t.Errorf("%v", e)
 	}
 }
+
+// overtaken commits each removal of a member twice, as when a delayed first attempt arrives just before the retry.
+type overtaken struct{ *cluster }
+
+func (o overtaken) Do(ctx context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+	if cmd.GetRemoveMember() != nil {
+		_, err := o.cluster.Do(ctx, caller, newID(), cmd)
+		o.ok(err)
+	}
+	return o.cluster.Do(ctx, caller, id, cmd)
+}
+
+func TestOvertakenRemovalStillTakesTheVote(t *testing.T) {
+	c := newCluster(t)
+	_, _, b := newServer(t, "b")
+	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: b}}})
+	c.ok(err)
+	actor := &Actor{base: &base{Config: Config{Proposer: overtaken{c}, Syncer: c, State: c.store, Raft: c, Authority: c.authority}}}
+	if err := actor.RemoveMember(t.Context(), &provisionrv1.Caller{Name: "ann"}, "b"); err != nil || len(c.removed) != 1 {
+		t.Errorf("%v; removed from Raft: %v", err, c.removed)
+	}
+}
