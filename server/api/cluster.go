@@ -159,12 +159,12 @@ func (a *Actor) RemoveMember(ctx context.Context, who *provisionrv1.Caller, name
 	return err
 }
 
-// evictTries limits the attempts to rotate the data key, which conflict with concurrent writes of secrets.
+// evictTries limits the attempts to rotate the data key, which conflict with other changes of the key or of secrets.
 const evictTries = 3
 
 // evict gives the other members a new data key and re-encrypts everything with it.
 func (s *clusterService) evict(ctx context.Context, member string) error {
-	for try := 1; ; try++ {
+	for range evictTries {
 		commands, err := s.Authority.Evict(member)
 		if err != nil {
 			return err
@@ -174,13 +174,15 @@ func (s *clusterService) evict(ctx context.Context, member string) error {
 				break
 			}
 		}
-		if key := s.State.Read().SealedKey(); errs.Is(err, errs.Conflict) && key.GetWrapped()[member] == nil && key.GetOldest() == key.GetNewest() {
-			return nil // Commits were so slow that a server took the rotation for interrupted, and completed it.
-		}
-		if !errs.Is(err, errs.Conflict) || try == evictTries {
+		if !errs.Is(err, errs.Conflict) {
 			return err
 		}
 	}
+	// If commits are slow, another server takes the rotation for interrupted, and completes it.
+	if s.State.Read().SealedKey().GetWrapped()[member] == nil {
+		return nil
+	}
+	return errs.New(errs.Unavailable, "cannot remove %s: the data key changed %d times meanwhile", member, evictTries).WithHint("try again")
 }
 
 // chunkSize is how much of a snapshot goes into one message, in bytes.

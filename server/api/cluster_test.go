@@ -19,6 +19,7 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/fsm"
 	"github.com/provisionr/provisionr/server/seal"
@@ -415,5 +416,24 @@ func TestOvertakenRemovalStillTakesTheVote(t *testing.T) {
 	actor := &Actor{base: &base{Config: Config{Proposer: overtaken{c}, Syncer: c, State: c.store, Raft: c, Authority: c.authority}}}
 	if err := actor.RemoveMember(t.Context(), &provisionrv1.Caller{Name: "ann"}, "b"); err != nil || len(c.removed) != 1 {
 		t.Errorf("%v; removed from Raft: %v", err, c.removed)
+	}
+}
+
+// outpaced refuses the last command of each rotation, as when another server is completing it.
+type outpaced struct{ *cluster }
+
+func (o outpaced) Do(ctx context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+	if key := cmd.GetPutSealedKey().GetKey(); key != nil && key.GetOldest() == key.GetNewest() {
+		return nil, errs.New(errs.Conflict, "the data key has changed")
+	}
+	return o.cluster.Do(ctx, caller, id, cmd)
+}
+
+func TestRemovalLeavesTheEndOfARotationToAFasterServer(t *testing.T) {
+	c := newCluster(t)
+	s := &clusterService{base: &base{Config: Config{Proposer: outpaced{c}, State: c.store, Authority: c.authority}}}
+	c.ok(s.evict(auth.NewContext(t.Context(), &auth.Session{Caller: &provisionrv1.Caller{Name: "ann"}}), "b"))
+	if newest := c.store.Read().SealedKey().GetNewest(); newest != 2 {
+		t.Errorf("the attempts made %d data keys", newest-1)
 	}
 }
