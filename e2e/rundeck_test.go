@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -139,25 +140,35 @@ func (h rundeckHost) nodes(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
-	for format, want := range map[string]string{"json": `"username":"rundeck"`, "yaml": `"nodename":"app-1"`, "xml": `<node description="machine of pool app"`} {
-		tag := ""
-		for _, status := range []int{http.StatusOK, http.StatusNotModified} {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://rundeck:"+token+"@"+h.api(1)+"/rundeck/nodes?format="+format, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			req.Header.Set("If-None-Match", tag)
-			resp, err := client.Do(req)
-			if err != nil {
-				t.Fatal(err)
-			}
-			body, err := io.ReadAll(resp.Body)
-			resp.Body.Close()
-			if err != nil || resp.StatusCode != status || status == http.StatusOK && !strings.Contains(string(body), want) {
-				t.Errorf("%s: %s %v\n%s", format, resp.Status, err, body)
-			}
-			tag = resp.Header.Get("ETag")
+	get := func(format, tag string) (*http.Response, string) {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://rundeck:"+token+"@"+h.api(1)+"/rundeck/nodes?format="+format, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
+		req.Header.Set("If-None-Match", tag)
+		resp, err := client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp, string(body)
+	}
+	for format, want := range map[string]string{"json": `"username":"rundeck"`, "yaml": `"nodename":"app-1"`, "xml": `<node description="machine of pool app"`} {
+		// The machine that the previous test retired may leave the list between the two requests.
+		h.eventually("the unchanged list is not sent again as "+format, time.Minute, func() error {
+			first, body := get(format, "")
+			if first.StatusCode != http.StatusOK || !strings.Contains(body, want) {
+				t.Fatalf("%s: %s\n%s", format, first.Status, body)
+			}
+			if second, _ := get(format, first.Header.Get("ETag")); second.StatusCode != http.StatusNotModified {
+				return errors.New(second.Status)
+			}
+			return nil
+		})
 	}
 }
 

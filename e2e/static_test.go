@@ -126,9 +126,13 @@ func TestStatic(t *testing.T) {
 	t.Parallel()
 	b := newBare(t, "m-bareaaaaaaaaaaaa", "10.222.9.0/24", "10.222.9.1", "10.222.9.20")
 	d := startDev(t, "10.222.1.0/24", 17943, "--no-local", "--network-host", "rack=10.222.9.1", "--dns-port", "15953")
-	if out, _ := b.sh(t, "systemctl is-system-running --wait"); out != "running" {
-		t.Fatalf("the machine is %s", out)
-	}
+	// systemctl does not wait for systemd's socket to appear.
+	d.eventually("the machine has booted", time.Minute, func() error {
+		if out, _ := b.sh(t, "systemctl is-system-running --wait"); out != "running" {
+			return fmt.Errorf("it is %s", out)
+		}
+		return nil
+	})
 	d.pv("apply", "-f", d.manifest(metal), "--yes", "--no-wait")
 	var line string
 	d.eventually("the slot waits for its machine", time.Minute, func() (err error) {
