@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // authorityRetry is the pause after a failed change of authorities, for example while a server is down.
@@ -68,7 +68,7 @@ func (s *Server) laggingMembers(ctx context.Context) (names []string) {
 		return []string{"every server"}
 	}
 	for _, m := range members {
-		if m.GetHealth() != consensus.Alive || m.GetAppliedIndex() < index {
+		if m.GetHealth() != state.MemberAlive || m.GetAppliedIndex() < index {
 			names = append(names, nameOf(m))
 		}
 	}

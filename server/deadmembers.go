@@ -6,7 +6,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -24,7 +24,7 @@ type outages map[string]time.Time
 func (o outages) updated(members []*provisionrv1.MemberStatus, now time.Time) outages {
 	next := outages{}
 	for _, m := range members {
-		if m.GetHealth() == consensus.Alive {
+		if m.GetHealth() == state.MemberAlive {
 			continue
 		}
 		since, known := o[nameOf(m)]
@@ -40,7 +40,7 @@ func (o outages) updated(members []*provisionrv1.MemberStatus, now time.Time) ou
 func (o outages) removable(members []*provisionrv1.MemberStatus, before time.Time) (names []string) {
 	healthy := 0
 	for _, m := range members {
-		if m.GetVoter() && m.GetHealth() == consensus.Alive && m.GetFault() == "" {
+		if state.HealthyVoter(m) {
 			healthy++
 		}
 	}

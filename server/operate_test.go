@@ -11,7 +11,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/consensus"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -33,7 +32,7 @@ func TestDeadMemberPolicy(t *testing.T) {
 			for i, letter := range probe {
 				m := &provisionrv1.MemberStatus{Member: memberRow(string(rune('a'+i)), ""), Voter: strings.ContainsRune("VvF", letter)}
 				if strings.ContainsRune("VNF", letter) {
-					m.Health = consensus.Alive
+					m.Health = state.MemberAlive
 				}
 				if letter == 'F' {
 					m.Fault = "full"

@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 type clusterService struct {
@@ -102,10 +103,9 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 		}
 		remove := &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: req.Name}}}
 		// An earlier attempt may arrive late and delete the record first.
-		if _, err := s.write(ctx, "", remove); err != nil && !errs.Is(err, errs.NotFound) {
+		if version, err = s.write(ctx, "", remove); err != nil && !errs.Is(err, errs.NotFound) {
 			return nil, err
 		}
-		version = s.State.Read().Version()
 	}
 	if err := s.Raft.RemoveMember(ctx, req.Name); err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func (s *clusterService) checkMajorityWithout(ctx context.Context, leaving strin
 		case name == leaving && !m.GetVoter():
 			return nil
 		case name == leaving, !m.GetVoter():
-		case m.GetHealth() == "alive" && m.GetFault() == "":
+		case state.HealthyVoter(m):
 			up = append(up, name)
 		default:
 			down = append(down, name)

@@ -12,12 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-)
-
-// Values of MemberStatus.Health.
-const (
-	Alive       = "alive"
-	Unreachable = "unreachable"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -136,7 +131,7 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 			if name == n.config.Name {
 				status = n.Status()
 			} else if status, err = n.statusOf(ctx, name); err != nil {
-				status = &provisionrv1.MemberStatus{Health: Unreachable}
+				status = &provisionrv1.MemberStatus{Health: state.MemberUnreachable}
 			}
 			// This member's view of the configuration counts, not each member's view of itself.
 			status.Member, status.Leader, status.Voter = member, name == leader, n.suffrage(name) == raft.Voter

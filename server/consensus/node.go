@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // commitTimeout is how often an idle leader tells its followers what is committed. It bounds how stale their DNS answers are.
@@ -72,7 +73,7 @@ func Open(c Config) (*Node, error) {
 
 func (n *Node) start() error {
 	c := n.config
-	if exists, err := raft.HasExistingState(n.storage.cache, n.storage.votes, n.storage.snapshots); c.MustExist && err == nil && !exists {
+	if c.MustExist && n.storage.empty() {
 		return errs.New(errs.Conflict, "cannot start: this server is a member, but %s holds no log", c.DataDir).
 			WithHint("check that its disk is mounted; %s", damagedHint)
 	}
@@ -165,7 +166,7 @@ func (n *Node) Status() *provisionrv1.MemberStatus {
 	r := n.raft.Load()
 	snapshot := n.config.Store.Read()
 	status := &provisionrv1.MemberStatus{
-		Member: snapshot.Member(n.config.Name), Leader: n.IsLeader(), Health: Alive,
+		Member: snapshot.Member(n.config.Name), Leader: n.IsLeader(), Health: state.MemberAlive,
 		AppliedIndex: snapshot.Version().GetIndex(), CommitIndex: r.CommitIndex(),
 	}
 	if status.Member == nil {

@@ -56,6 +56,12 @@ func (s *storage) Close() error {
 	return err
 }
 
+// empty reports whether there is no term, entry or snapshot. Raft reports a store that cannot be read when it starts.
+func (s *storage) empty() bool {
+	exists, err := raft.HasExistingState(s.cache, s.votes, s.snapshots)
+	return err == nil && !exists
+}
+
 // openStorage opens and checks the data directory.
 func openStorage(dir string, minFree int64, log hclog.Logger) (_ *storage, err error) {
 	s := &storage{}

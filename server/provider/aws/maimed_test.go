@@ -311,7 +311,7 @@ func TestUntaggable(t *testing.T) {
 	}}}}
 	p := m.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{})
-	at := c.provider(t, "c1", func(c *Config) { c.HTTP = &http.Client{Transport: providertest.InOrder(m)} })
+	at := c.provider(t, "c1", func(c *Config) { c.HTTP = &http.Client{Transport: m} })
 	if _, err := at.Launch(t.Context(), request); provider.KindOf(err) != provider.Invalid {
 		t.Errorf("at AWS: %v", err)
 	}
