@@ -295,7 +295,7 @@ func (o *Outcome) change(at time.Time) *agentv1.ResourceChange {
 	case errors.Is(o.Err, ErrAudit):
 		c.Audit = true
 	case o.Err != nil:
-		c.Error = bounded(o.Err.Error())
+		c.Error, c.Failure = bounded(o.Err.Error()), o.Failure()
 	}
 	return c
 }

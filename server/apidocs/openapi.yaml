@@ -1382,7 +1382,7 @@ paths:
       x-role: viewer
   /v1/pools/{pool}/proofs:
     get:
-      description: ListProofs returns the last reported result for each machine and assumption.
+      description: ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
       operationId: ListProofs
       parameters:
         - example: web
@@ -1413,7 +1413,7 @@ paths:
       x-role: viewer
   /v1/pools/{pool}:verify:
     post:
-      description: VerifyPool reruns all proofs on the pool's connected machines and returns the results.
+      description: VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
       operationId: VerifyPool
       parameters:
         - example: web
@@ -1734,6 +1734,12 @@ paths:
             anyOf:
               - $ref: '#/components/schemas/Consistency'
               - type: integer
+        - description: 'The generation whose outcome to report. Default: the current one.'
+          in: query
+          name: generation
+          schema:
+            pattern: ^-?[0-9]+$
+            type: string
       responses:
         4XX:
           $ref: '#/components/responses/Problem'
@@ -3574,6 +3580,9 @@ components:
         failed:
           description: True if message describes an error.
           type: boolean
+        failure:
+          $ref: '#/components/schemas/Failure'
+          description: The first step that the agent cannot apply. Older agents set only message and failed.
         interrupts:
           description: Disruptive steps that are waiting for a turn, for example "restart zookeeper.service".
           items:
@@ -3595,6 +3604,9 @@ components:
         reported:
           format: date-time
           type: string
+        startedServices:
+          description: True if the agent started or restarted a service to reach this desired state.
+          type: boolean
         takesTurns:
           description: True if this agent version waits for a turn before disruptive steps.
           type: boolean
@@ -3611,6 +3623,7 @@ components:
         - interrupts
         - takesTurns
         - failed
+        - startedServices
       type: object
     AgentStatusInput:
       additionalProperties: false
@@ -3635,6 +3648,11 @@ components:
           type:
             - boolean
             - "null"
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/FailureInput'
+            - type: "null"
+          description: The first step that the agent cannot apply. Older agents set only message and failed.
         interrupts:
           description: Disruptive steps that are waiting for a turn, for example "restart zookeeper.service".
           items:
@@ -3668,6 +3686,11 @@ components:
           format: date-time
           type:
             - string
+            - "null"
+        startedServices:
+          description: True if the agent started or restarted a service to reach this desired state.
+          type:
+            - boolean
             - "null"
         takesTurns:
           description: True if this agent version waits for a turn before disruptive steps.
@@ -4137,6 +4160,10 @@ components:
           items:
             $ref: '#/components/schemas/FieldChange'
           type: array
+        generation:
+          description: 'For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.'
+          pattern: ^-?[0-9]+$
+          type: string
         interrupts:
           description: The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a time; or why no prediction is available.
           items:
@@ -4183,6 +4210,7 @@ components:
         - losses
         - interrupts
         - outlook
+        - generation
       type: object
     Check:
       description: Check is a health check for a machine or a whole pool. It appears as the proof check.NAME, and it also runs before and after a rollout interrupts each machine. Set exactly one of command, tcp, http and dns.
@@ -4927,6 +4955,69 @@ components:
             - string
             - "null"
       type: object
+    DiskUsage:
+      description: DiskUsage is how full a file system is.
+      properties:
+        availableBytes:
+          description: The space that users other than root can still use.
+          pattern: ^-?[0-9]+$
+          type: string
+        availableInodes:
+          pattern: ^-?[0-9]+$
+          type: string
+        inodes:
+          description: 0 if the file system has no fixed number of inodes.
+          pattern: ^-?[0-9]+$
+          type: string
+        path:
+          description: The mount point.
+          type: string
+        sizeBytes:
+          pattern: ^-?[0-9]+$
+          type: string
+      required:
+        - path
+        - sizeBytes
+        - availableBytes
+        - inodes
+        - availableInodes
+      type: object
+    DiskUsageInput:
+      additionalProperties: false
+      description: DiskUsage is how full a file system is.
+      properties:
+        availableBytes:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The space that users other than root can still use.
+        availableInodes:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+        inodes:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: 0 if the file system has no fixed number of inodes.
+        path:
+          description: The mount point.
+          type:
+            - string
+            - "null"
+        sizeBytes:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+      type: object
     Download:
       description: Download is a binary or archive that is downloaded and verified by its hash.
       properties:
@@ -5144,6 +5235,19 @@ components:
         caller:
           $ref: '#/components/schemas/Caller'
           description: Who requested the action, if anyone did.
+        count:
+          description: How often the failure has occurred, if more than once. A repetition updates the event instead of adding one.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        failure:
+          $ref: '#/components/schemas/Failure'
+          description: The failure that the event reports, if any.
+        lastTime:
+          description: When it last occurred, if more than once.
+          format: date-time
+          type: string
         machine:
           description: The ID of the machine that the event concerns, if any.
           type: string
@@ -5182,6 +5286,7 @@ components:
         - slot
         - requestId
         - run
+        - count
       type: object
     EventInput:
       additionalProperties: false
@@ -5192,6 +5297,25 @@ components:
             - $ref: '#/components/schemas/CallerInput'
             - type: "null"
           description: Who requested the action, if anyone did.
+        count:
+          description: How often the failure has occurred, if more than once. A repetition updates the event instead of adding one.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/FailureInput'
+            - type: "null"
+          description: The failure that the event reports, if any.
+        lastTime:
+          description: When it last occurred, if more than once.
+          format: date-time
+          type:
+            - string
+            - "null"
         machine:
           description: The ID of the machine that the event concerns, if any.
           type:
@@ -5334,6 +5458,11 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        filesystems:
+          description: The root file system and those that the pool lists. Small changes are not reported.
+          items:
+            $ref: '#/components/schemas/DiskUsage'
+          type: array
         kernel:
           description: The kernel release from uname(2).
           type: string
@@ -5365,6 +5494,7 @@ components:
         - rebootRequired
         - cpus
         - memoryMib
+        - filesystems
       type: object
     FactsInput:
       additionalProperties: false
@@ -5381,6 +5511,13 @@ components:
           minimum: 0
           type:
             - integer
+            - "null"
+        filesystems:
+          description: The root file system and those that the pool lists. Small changes are not reported.
+          items:
+            $ref: '#/components/schemas/DiskUsageInput'
+          type:
+            - array
             - "null"
         kernel:
           description: The kernel release from uname(2).
@@ -5417,6 +5554,112 @@ components:
             - string
             - "null"
       type: object
+    Failure:
+      description: Failure describes one thing that is wrong. Programs should decide by its kind; its texts are for people and may be reworded.
+      properties:
+        cause:
+          description: The cause in one line, if possible in the failing program's own words.
+          type: string
+        command:
+          description: A command that shows more or mends it.
+          type: string
+        evidence:
+          description: Lines that support the cause, such as the end of a unit's journal.
+          items:
+            type: string
+          type: array
+        generation:
+          description: The pool generation that the machine had applied when it was last observed. 0 if unknown.
+          pattern: ^-?[0-9]+$
+          type: string
+        kind:
+          $ref: '#/components/schemas/FailureKind'
+        next:
+          description: What happens next if nobody acts.
+          type: string
+        since:
+          description: When it began.
+          format: date-time
+          type: string
+        subject:
+          description: 'What fails: a resource as KIND/NAME, such as service/nginx.service, an assumption, a mount point, or agent.'
+          type: string
+      required:
+        - kind
+        - subject
+        - cause
+        - evidence
+        - next
+        - command
+        - generation
+      type: object
+    FailureInput:
+      additionalProperties: false
+      description: Failure describes one thing that is wrong. Programs should decide by its kind; its texts are for people and may be reworded.
+      properties:
+        cause:
+          description: The cause in one line, if possible in the failing program's own words.
+          type:
+            - string
+            - "null"
+        command:
+          description: A command that shows more or mends it.
+          type:
+            - string
+            - "null"
+        evidence:
+          description: Lines that support the cause, such as the end of a unit's journal.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The pool generation that the machine had applied when it was last observed. 0 if unknown.
+        kind:
+          anyOf:
+            - $ref: '#/components/schemas/FailureKind'
+            - type: integer
+            - type: "null"
+        next:
+          description: What happens next if nobody acts.
+          type:
+            - string
+            - "null"
+        since:
+          description: When it began.
+          format: date-time
+          type:
+            - string
+            - "null"
+        subject:
+          description: 'What fails: a resource as KIND/NAME, such as service/nginx.service, an assumption, a mount point, or agent.'
+          type:
+            - string
+            - "null"
+      type: object
+    FailureKind:
+      description: FailureKind classifies a Failure.
+      enum:
+        - FAILURE_KIND_UNSPECIFIED
+        - FAILURE_KIND_STEP
+        - FAILURE_KIND_UNIT
+        - FAILURE_KIND_CRASH_LOOP
+        - FAILURE_KIND_CONTESTED
+        - FAILURE_KIND_STARTING
+        - FAILURE_KIND_JOB
+        - FAILURE_KIND_PROOF
+        - FAILURE_KIND_CHECK
+        - FAILURE_KIND_SILENT
+        - FAILURE_KIND_BLOCKED
+        - FAILURE_KIND_DISK
+        - FAILURE_KIND_BOOT
+      type: string
     FieldChange:
       description: FieldChange is a change to one spec field, identified by its path in the manifest.
       properties:
@@ -5909,6 +6152,30 @@ components:
       required:
         - project
         - region
+      type: object
+    GenerationOutcome:
+      description: GenerationOutcome is what has become of one generation. Later generations that change nothing on machines, such as a resize, continue it.
+      properties:
+        endedBy:
+          description: The generation that rolled it back or superseded it.
+          pattern: ^-?[0-9]+$
+          type: string
+        failure:
+          $ref: '#/components/schemas/SlotFailure'
+          description: The failure that halted it or rolled it back, if any.
+        generation:
+          pattern: ^-?[0-9]+$
+          type: string
+        message:
+          description: One sentence for people.
+          type: string
+        state:
+          $ref: '#/components/schemas/OutcomeState'
+      required:
+        - generation
+        - state
+        - message
+        - endedBy
       type: object
     GetClusterResponse:
       properties:
@@ -7449,6 +7716,9 @@ components:
         facts:
           $ref: '#/components/schemas/Facts'
           description: System information last reported by the agent.
+        failure:
+          $ref: '#/components/schemas/Failure'
+          description: What keeps the machine from being ready or from taking a change. Unset if nothing does.
         job:
           $ref: '#/components/schemas/JobStatus'
           description: Whether the machine is running a job. Set only in pools with spec.jobs.
@@ -7507,6 +7777,9 @@ components:
           description: When the phase began.
           format: date-time
           type: string
+        stillServes:
+          description: True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
+          type: boolean
         turn:
           $ref: '#/components/schemas/Turn'
           description: Set while the machine is allowed to interrupt its services.
@@ -7516,6 +7789,11 @@ components:
         vpnAddress:
           description: The machine's VPN address, assigned when it first reports its WireGuard public key.
           type: string
+        warnings:
+          description: 'What needs attention although the machine stays in service: a failed job of a timer, or a disk that is filling up.'
+          items:
+            $ref: '#/components/schemas/Failure'
+          type: array
       required:
         - phase
         - reason
@@ -7534,6 +7812,8 @@ components:
         - lost
         - release
         - replace
+        - warnings
+        - stillServes
       type: object
     MachineStatusInput:
       additionalProperties: false
@@ -7593,6 +7873,11 @@ components:
             - $ref: '#/components/schemas/FactsInput'
             - type: "null"
           description: System information last reported by the agent.
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/FailureInput'
+            - type: "null"
+          description: What keeps the machine from being ready or from taking a change. Unset if nothing does.
         job:
           anyOf:
             - $ref: '#/components/schemas/JobStatusInput'
@@ -7690,6 +7975,11 @@ components:
           type:
             - string
             - "null"
+        stillServes:
+          description: True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
+          type:
+            - boolean
+            - "null"
         turn:
           anyOf:
             - $ref: '#/components/schemas/TurnInput'
@@ -7704,6 +7994,13 @@ components:
           description: The machine's VPN address, assigned when it first reports its WireGuard public key.
           type:
             - string
+            - "null"
+        warnings:
+          description: 'What needs attention although the machine stays in service: a failed job of a timer, or a disk that is filling up.'
+          items:
+            $ref: '#/components/schemas/FailureInput'
+          type:
+            - array
             - "null"
       type: object
     MachineStep:
@@ -8271,6 +8568,23 @@ components:
           description: The log position of the object's last change. If a request sets it, the request fails unless it is still current. Output only.
       required:
         - name
+      type: object
+    MissingProof:
+      description: MissingProof says why a proof is not current, and how old its last result is.
+      properties:
+        last:
+          $ref: '#/components/schemas/ProofState'
+          description: The result at that time.
+        observed:
+          description: When the observer last reported.
+          format: date-time
+          type: string
+        reason:
+          description: For example "the agent of web-2 is not connected".
+          type: string
+      required:
+        - reason
+        - last
       type: object
     Network:
       description: 'Network is a routing domain: addresses are unique within it.'
@@ -8960,6 +9274,16 @@ components:
             - type: "null"
           description: 'Which upgrades to install automatically: off, security or all. Default: the image''s setting.'
       type: object
+    OutcomeState:
+      description: OutcomeState is the state of a GenerationOutcome.
+      enum:
+        - OUTCOME_STATE_UNSPECIFIED
+        - OUTCOME_STATE_PENDING
+        - OUTCOME_STATE_PROVEN
+        - OUTCOME_STATE_HALTED
+        - OUTCOME_STATE_ROLLED_BACK
+        - OUTCOME_STATE_SUPERSEDED
+      type: string
     Package:
       description: Package is an apt or dnf package.
       properties:
@@ -9937,12 +10261,23 @@ components:
     PoolStatus:
       description: PoolStatus is the observed state of a pool, computed from its machines on each read.
       properties:
-        behind:
-          description: The number of machines that are in service but have not proven the current generation, and so do not count as ready.
+        available:
+          description: The number of machines that are ready, whichever generation they run.
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
+        behind:
+          description: The number of ready machines that have not proven the current generation.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        failures:
+          description: The first machines that fail, then those with a warning; at most ten.
+          items:
+            $ref: '#/components/schemas/SlotFailure'
+          type: array
         machines:
           description: The number of machines in any phase except gone.
           format: int64
@@ -9958,7 +10293,7 @@ components:
             type: string
           type: array
         ready:
-          description: The number of ready machines on which the current generation is proven.
+          description: The same as up_to_date, under its older name. For the machines that are ready, see available.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -9966,6 +10301,12 @@ components:
         state:
           description: One of ready, progressing, degraded or deleting.
           type: string
+        upToDate:
+          description: The number of ready machines on which the current generation is proven.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
       required:
         - ready
         - machines
@@ -9973,18 +10314,36 @@ components:
         - message
         - outlook
         - behind
+        - available
+        - upToDate
+        - failures
       type: object
     PoolStatusInput:
       additionalProperties: false
       description: PoolStatus is the observed state of a pool, computed from its machines on each read.
       properties:
-        behind:
-          description: The number of machines that are in service but have not proven the current generation, and so do not count as ready.
+        available:
+          description: The number of machines that are ready, whichever generation they run.
           format: int64
           maximum: 4294967295
           minimum: 0
           type:
             - integer
+            - "null"
+        behind:
+          description: The number of ready machines that have not proven the current generation.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        failures:
+          description: The first machines that fail, then those with a warning; at most ten.
+          items:
+            $ref: '#/components/schemas/SlotFailureInput'
+          type:
+            - array
             - "null"
         machines:
           description: The number of machines in any phase except gone.
@@ -10007,7 +10366,7 @@ components:
             - array
             - "null"
         ready:
-          description: The number of ready machines on which the current generation is proven.
+          description: The same as up_to_date, under its older name. For the machines that are ready, see available.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -10018,6 +10377,14 @@ components:
           description: One of ready, progressing, degraded or deleting.
           type:
             - string
+            - "null"
+        upToDate:
+          description: The number of ready machines on which the current generation is proven.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
             - "null"
       type: object
     PoolVpn:
@@ -10147,11 +10514,20 @@ components:
           type: string
         expected:
           type: string
+        failure:
+          $ref: '#/components/schemas/Failure'
+          description: Details of a failed proof, if the agent knows more than what it found.
         found:
           type: string
+        holds:
+          description: 'For a check that must pass on any machine or on one: whether it passes on this one.'
+          type: boolean
         machine:
           description: The ID of the machine that was checked.
           type: string
+        missing:
+          $ref: '#/components/schemas/MissingProof'
+          description: Set if the observer cannot repeat the proof now. The state is then unspecified, and found describes the past. Never stored.
         observer:
           description: 'The ID of the machine that ran the check: the same machine or a peer.'
           type: string
@@ -10830,6 +11206,9 @@ components:
           type: boolean
         spec:
           $ref: '#/components/schemas/PoolSpec'
+        undo:
+          $ref: '#/components/schemas/Undo'
+          description: Set if this generation rolls the previous one back.
       required:
         - pool
         - generation
@@ -10904,6 +11283,11 @@ components:
           anyOf:
             - $ref: '#/components/schemas/PoolSpecInput'
             - type: "null"
+        undo:
+          anyOf:
+            - $ref: '#/components/schemas/UndoInput'
+            - type: "null"
+          description: Set if this generation rolls the previous one back.
       type: object
     Role:
       description: Role is a set of permissions. Each role includes the roles listed before it.
@@ -10943,6 +11327,9 @@ components:
         failed:
           description: The slot whose failure halted the rollout. If its machine is proven later, the rollout resumes automatically.
           type: string
+        failure:
+          $ref: '#/components/schemas/Failure'
+          description: The failure that halted the rollout. Unset if an operator did.
         halted:
           description: Why the rollout of the current generation is halted. Empty if it is not.
           type: string
@@ -10969,6 +11356,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        wait:
+          $ref: '#/components/schemas/RolloutWait'
+          description: Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
       required:
         - settled
         - members
@@ -11013,6 +11403,11 @@ components:
           type:
             - string
             - "null"
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/FailureInput'
+            - type: "null"
+          description: The failure that halted the rollout. Unset if an operator did.
         halted:
           description: Why the rollout of the current generation is halted. Empty if it is not.
           type:
@@ -11052,6 +11447,11 @@ components:
           type:
             - integer
             - "null"
+        wait:
+          anyOf:
+            - $ref: '#/components/schemas/RolloutWaitInput'
+            - type: "null"
+          description: Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
       type: object
     RolloutMachine:
       description: RolloutMachine is one machine's progress in a rollout.
@@ -11059,6 +11459,9 @@ components:
         deadline:
           format: date-time
           type: string
+        failure:
+          $ref: '#/components/schemas/Failure'
+          description: Why it fails or, while it still has time, why it is not proven yet.
         id:
           type: string
         machine:
@@ -11098,11 +11501,11 @@ components:
             type: string
           type: array
         deadline:
-          description: 'How long a machine has, from the start of its turn, to be proven again. Default: 600s.'
+          description: 'How long a machine has, from the start of its turn, to be proven again: for its services to start and its checks to pass. A failed unit or a crash loop halts the rollout sooner. Default: 600s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         healthyFor:
-          description: 'How long a wave''s machines must stay proven before the next wave starts. Default: 0s.'
+          description: How long a wave's machines must stay proven before the next wave starts. By default, only a first wave that started or restarted a service is watched, for 10s. A value below that shortens this watch, and 0s turns it off.
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         last:
@@ -11163,13 +11566,13 @@ components:
             - array
             - "null"
         deadline:
-          description: 'How long a machine has, from the start of its turn, to be proven again. Default: 600s.'
+          description: 'How long a machine has, from the start of its turn, to be proven again: for its services to start and its checks to pass. A failed unit or a crash loop halts the rollout sooner. Default: 600s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
             - "null"
         healthyFor:
-          description: 'How long a wave''s machines must stay proven before the next wave starts. Default: 0s.'
+          description: How long a wave's machines must stay proven before the next wave starts. By default, only a first wave that started or restarted a service is watched, for 10s. A value below that shortens this watch, and 0s turns it off.
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -11240,6 +11643,12 @@ components:
         asks:
           description: True if the rollout is waiting for approval through ResumeRollout.
           type: boolean
+        available:
+          description: The number of machines that are ready, whichever generation they run.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
         caller:
           $ref: '#/components/schemas/Caller'
         done:
@@ -11248,6 +11657,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        failure:
+          $ref: '#/components/schemas/SlotFailure'
+          description: The failure that halts or holds the rollout, if any.
         generation:
           description: The current generation. The next two fields record when it was committed and by whom.
           pattern: ^-?[0-9]+$
@@ -11260,6 +11672,9 @@ components:
         next:
           description: What will happen next without intervention.
           type: string
+        outcome:
+          $ref: '#/components/schemas/GenerationOutcome'
+          description: What has become of the requested generation.
         pool:
           type: string
         proven:
@@ -11294,6 +11709,9 @@ components:
           description: When the rollout was paused, halted or started waiting, if known.
           format: date-time
           type: string
+        undo:
+          $ref: '#/components/schemas/Undo'
+          description: Set if the current generation rolls the previous one back.
         version:
           $ref: '#/components/schemas/Version'
       required:
@@ -11309,6 +11727,61 @@ components:
         - done
         - machines
         - asks
+        - available
+      type: object
+    RolloutWait:
+      description: RolloutWait is the leader's reason for holding a change back.
+      properties:
+        kind:
+          $ref: '#/components/schemas/WaitKind'
+        message:
+          description: One sentence for people.
+          type: string
+        since:
+          format: date-time
+          type: string
+        slot:
+          description: The slot that is waited for, if any.
+          type: string
+        until:
+          description: When the wait ends by itself, if that is known.
+          format: date-time
+          type: string
+      required:
+        - kind
+        - slot
+        - message
+      type: object
+    RolloutWaitInput:
+      additionalProperties: false
+      description: RolloutWait is the leader's reason for holding a change back.
+      properties:
+        kind:
+          anyOf:
+            - $ref: '#/components/schemas/WaitKind'
+            - type: integer
+            - type: "null"
+        message:
+          description: One sentence for people.
+          type:
+            - string
+            - "null"
+        since:
+          format: date-time
+          type:
+            - string
+            - "null"
+        slot:
+          description: The slot that is waited for, if any.
+          type:
+            - string
+            - "null"
+        until:
+          description: When the wait ends by itself, if that is known.
+          format: date-time
+          type:
+            - string
+            - "null"
       type: object
     RotateAuthorityBody:
       additionalProperties: false
@@ -12468,6 +12941,29 @@ components:
         - fqdn
         - served
       type: object
+    SlotFailure:
+      description: SlotFailure is a failure of the machine in a slot.
+      properties:
+        failure:
+          $ref: '#/components/schemas/Failure'
+        slot:
+          type: string
+      required:
+        - slot
+      type: object
+    SlotFailureInput:
+      additionalProperties: false
+      description: SlotFailure is a failure of the machine in a slot.
+      properties:
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/FailureInput'
+            - type: "null"
+        slot:
+          type:
+            - string
+            - "null"
+      type: object
     SlotInput:
       additionalProperties: false
       description: Slot is a stable machine name, POOL-INDEX, that passes from a machine to its replacement.
@@ -13181,6 +13677,52 @@ components:
           type:
             - string
             - "null"
+      type: object
+    Undo:
+      description: Undo says why a generation was rolled back.
+      properties:
+        failure:
+          $ref: '#/components/schemas/Failure'
+        reason:
+          description: One sentence for people.
+          type: string
+        slot:
+          description: The slot that failed, and its failure. Both are unset if an operator asked for the undo.
+          type: string
+        to:
+          description: The generation that the pool returned to.
+          pattern: ^-?[0-9]+$
+          type: string
+      required:
+        - to
+        - reason
+        - slot
+      type: object
+    UndoInput:
+      additionalProperties: false
+      description: Undo says why a generation was rolled back.
+      properties:
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/FailureInput'
+            - type: "null"
+        reason:
+          description: One sentence for people.
+          type:
+            - string
+            - "null"
+        slot:
+          description: The slot that failed, and its failure. Both are unset if an operator asked for the undo.
+          type:
+            - string
+            - "null"
+        to:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The generation that the pool returned to.
       type: object
     UndoRolloutBody:
       additionalProperties: false
@@ -13911,6 +14453,17 @@ components:
             - string
             - "null"
       type: object
+    WaitKind:
+      description: WaitKind classifies a RolloutWait.
+      enum:
+        - WAIT_KIND_UNSPECIFIED
+        - WAIT_KIND_WATCH
+        - WAIT_KIND_APPROVAL
+        - WAIT_KIND_CHECKS
+        - WAIT_KIND_BUDGET
+        - WAIT_KIND_WINDOW
+        - WAIT_KIND_MACHINE
+      type: string
     WatchResponse:
       properties:
         bookmark:

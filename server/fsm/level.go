@@ -12,7 +12,7 @@ import (
 )
 
 // Level is the highest feature level that this build understands. See [state.BaseLevel] for how levels work.
-const Level = 5
+const Level = 6
 
 // Needs returns the lowest feature level that understands every field set in a command. Proposers stamp requests with it, so a
 // cluster that still has older members refuses the command before it reaches the log.

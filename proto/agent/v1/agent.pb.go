@@ -26,6 +26,68 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// FailureKind has the numbers and meanings of provisionr.v1.FailureKind.
+type FailureKind int32
+
+const (
+	FailureKind_FAILURE_KIND_UNSPECIFIED FailureKind = 0
+	FailureKind_FAILURE_KIND_STEP        FailureKind = 1
+	FailureKind_FAILURE_KIND_UNIT        FailureKind = 2
+	FailureKind_FAILURE_KIND_CRASH_LOOP  FailureKind = 3
+	FailureKind_FAILURE_KIND_CONTESTED   FailureKind = 4
+	FailureKind_FAILURE_KIND_STARTING    FailureKind = 5
+	FailureKind_FAILURE_KIND_JOB         FailureKind = 6
+)
+
+// Enum value maps for FailureKind.
+var (
+	FailureKind_name = map[int32]string{
+		0: "FAILURE_KIND_UNSPECIFIED",
+		1: "FAILURE_KIND_STEP",
+		2: "FAILURE_KIND_UNIT",
+		3: "FAILURE_KIND_CRASH_LOOP",
+		4: "FAILURE_KIND_CONTESTED",
+		5: "FAILURE_KIND_STARTING",
+		6: "FAILURE_KIND_JOB",
+	}
+	FailureKind_value = map[string]int32{
+		"FAILURE_KIND_UNSPECIFIED": 0,
+		"FAILURE_KIND_STEP":        1,
+		"FAILURE_KIND_UNIT":        2,
+		"FAILURE_KIND_CRASH_LOOP":  3,
+		"FAILURE_KIND_CONTESTED":   4,
+		"FAILURE_KIND_STARTING":    5,
+		"FAILURE_KIND_JOB":         6,
+	}
+)
+
+func (x FailureKind) Enum() *FailureKind {
+	p := new(FailureKind)
+	*p = x
+	return p
+}
+
+func (x FailureKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FailureKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_agent_v1_agent_proto_enumTypes[0].Descriptor()
+}
+
+func (FailureKind) Type() protoreflect.EnumType {
+	return &file_agent_v1_agent_proto_enumTypes[0]
+}
+
+func (x FailureKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FailureKind.Descriptor instead.
+func (FailureKind) EnumDescriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{0}
+}
+
 type ProofState int32
 
 const (
@@ -62,11 +124,11 @@ func (x ProofState) String() string {
 }
 
 func (ProofState) Descriptor() protoreflect.EnumDescriptor {
-	return file_agent_v1_agent_proto_enumTypes[0].Descriptor()
+	return file_agent_v1_agent_proto_enumTypes[1].Descriptor()
 }
 
 func (ProofState) Type() protoreflect.EnumType {
-	return &file_agent_v1_agent_proto_enumTypes[0]
+	return &file_agent_v1_agent_proto_enumTypes[1]
 }
 
 func (x ProofState) Number() protoreflect.EnumNumber {
@@ -75,7 +137,7 @@ func (x ProofState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProofState.Descriptor instead.
 func (ProofState) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{1}
 }
 
 type ConfirmRequest struct {
@@ -179,7 +241,9 @@ type Reach struct {
 	// The first line received, at most 255 bytes.
 	Greeting string `protobuf:"bytes,4,opt,name=greeting,proto3" json:"greeting,omitempty"`
 	// Why no greeting was received.
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// True if the machine answered that nothing listens on the port. Older agents do not set it.
+	Refused       bool `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -247,6 +311,13 @@ func (x *Reach) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *Reach) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
 }
 
 type SecretsRequest struct {
@@ -1764,8 +1835,11 @@ type FilesystemUsage struct {
 	Path           string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	SizeBytes      uint64                 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	AvailableBytes uint64                 `protobuf:"varint,3,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// 0 if the file system has no fixed number of inodes.
+	Inodes          uint64 `protobuf:"varint,4,opt,name=inodes,proto3" json:"inodes,omitempty"`
+	AvailableInodes uint64 `protobuf:"varint,5,opt,name=available_inodes,json=availableInodes,proto3" json:"available_inodes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FilesystemUsage) Reset() {
@@ -1819,6 +1893,20 @@ func (x *FilesystemUsage) GetAvailableBytes() uint64 {
 	return 0
 }
 
+func (x *FilesystemUsage) GetInodes() uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return 0
+}
+
+func (x *FilesystemUsage) GetAvailableInodes() uint64 {
+	if x != nil {
+		return x.AvailableInodes
+	}
+	return 0
+}
+
 type ReachList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reached       []*Reach               `protobuf:"bytes,1,rep,name=reached,proto3" json:"reached,omitempty"`
@@ -1865,9 +1953,11 @@ func (x *ReachList) GetReached() []*Reach {
 
 // Probe asks the agent to connect to ports on a peer.
 type Probe struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	Ports         []uint32               `protobuf:"varint,2,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Address string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	Ports   []uint32               `protobuf:"varint,2,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	// Do not wait for a greeting.
+	ConnectOnly   bool `protobuf:"varint,3,opt,name=connect_only,json=connectOnly,proto3" json:"connect_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1914,6 +2004,13 @@ func (x *Probe) GetPorts() []uint32 {
 		return x.Ports
 	}
 	return nil
+}
+
+func (x *Probe) GetConnectOnly() bool {
+	if x != nil {
+		return x.ConnectOnly
+	}
+	return false
 }
 
 // Preview asks the agent to compare its machine with a proposed desired state, without changing anything.
@@ -5759,9 +5856,13 @@ type Report struct {
 	// Up to 16 steps deferred because of Desired.wait, for example "restart zookeeper.service".
 	Interrupts []string `protobuf:"bytes,11,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
 	// True if message describes an error. The agent keeps retrying.
-	Failed        bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Failed bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The first step that cannot be applied. It stays set while the step is retried.
+	Failure *Failure `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"`
+	// True if the agent started or restarted a service to reach this desired state. Repairs of drift do not count.
+	StartedServices bool `protobuf:"varint,14,opt,name=started_services,json=startedServices,proto3" json:"started_services,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -5878,6 +5979,108 @@ func (x *Report) GetFailed() bool {
 	return false
 }
 
+func (x *Report) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Report) GetStartedServices() bool {
+	if x != nil {
+		return x.StartedServices
+	}
+	return false
+}
+
+// Failure is provisionr.v1.Failure without what the servers add.
+type Failure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  FailureKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=agent.v1.FailureKind" json:"kind,omitempty"`
+	// The resource as KIND/NAME.
+	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	// One line that stays the same while the failure does: no times, process IDs or counters.
+	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	// At most 12 lines.
+	Evidence      []string `protobuf:"bytes,4,rep,name=evidence,proto3" json:"evidence,omitempty"`
+	Next          string   `protobuf:"bytes,5,opt,name=next,proto3" json:"next,omitempty"`
+	Command       string   `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Failure) Reset() {
+	*x = Failure{}
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Failure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Failure) ProtoMessage() {}
+
+func (x *Failure) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Failure.ProtoReflect.Descriptor instead.
+func (*Failure) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *Failure) GetKind() FailureKind {
+	if x != nil {
+		return x.Kind
+	}
+	return FailureKind_FAILURE_KIND_UNSPECIFIED
+}
+
+func (x *Failure) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Failure) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Failure) GetEvidence() []string {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
+}
+
+func (x *Failure) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+func (x *Failure) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // Facts is the system information that an agent reports.
 type Facts struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -5890,13 +6093,15 @@ type Facts struct {
 	RebootRequired string   `protobuf:"bytes,6,opt,name=reboot_required,json=rebootRequired,proto3" json:"reboot_required,omitempty"`
 	Cpus           uint32   `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	MemoryMib      uint32   `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The root file system and those that the pool lists.
+	Filesystems   []*FilesystemUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5908,7 +6113,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5921,7 +6126,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -5980,6 +6185,13 @@ func (x *Facts) GetMemoryMib() uint32 {
 	return 0
 }
 
+func (x *Facts) GetFilesystems() []*FilesystemUsage {
+	if x != nil {
+		return x.Filesystems
+	}
+	return nil
+}
+
 type ReportAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -5989,7 +6201,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6213,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6226,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -6029,18 +6241,22 @@ type Proof struct {
 	// The name of the assumption, for example dns.forward.
 	Assumption string `protobuf:"bytes,1,opt,name=assumption,proto3" json:"assumption,omitempty"`
 	// The ID of the machine that was checked.
-	Machine       string     `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
-	State         ProofState `protobuf:"varint,3,opt,name=state,proto3,enum=agent.v1.ProofState" json:"state,omitempty"`
-	Expected      string     `protobuf:"bytes,4,opt,name=expected,proto3" json:"expected,omitempty"`
-	Found         string     `protobuf:"bytes,5,opt,name=found,proto3" json:"found,omitempty"`
-	Remedy        string     `protobuf:"bytes,6,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	Machine  string     `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	State    ProofState `protobuf:"varint,3,opt,name=state,proto3,enum=agent.v1.ProofState" json:"state,omitempty"`
+	Expected string     `protobuf:"bytes,4,opt,name=expected,proto3" json:"expected,omitempty"`
+	Found    string     `protobuf:"bytes,5,opt,name=found,proto3" json:"found,omitempty"`
+	Remedy   string     `protobuf:"bytes,6,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// Details of a failed proof, if there is more to say than what was found.
+	Failure *Failure `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
+	// For a check that must pass on any machine or on one: whether it passes on this one.
+	Holds         *bool `protobuf:"varint,8,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6052,7 +6268,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6065,7 +6281,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -6110,6 +6326,20 @@ func (x *Proof) GetRemedy() string {
 	return ""
 }
 
+func (x *Proof) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Proof) GetHolds() bool {
+	if x != nil && x.Holds != nil {
+		return *x.Holds
+	}
+	return false
+}
+
 // ResourceChange is one repair or change that converge made.
 type ResourceChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6125,14 +6355,16 @@ type ResourceChange struct {
 	// True if the difference was reported but not corrected.
 	Audit bool `protobuf:"varint,6,opt,name=audit,proto3" json:"audit,omitempty"`
 	// The disruption that the change would cause, if any.
-	Interrupts    string `protobuf:"bytes,7,opt,name=interrupts,proto3" json:"interrupts,omitempty"`
+	Interrupts string `protobuf:"bytes,7,opt,name=interrupts,proto3" json:"interrupts,omitempty"`
+	// The error as a value.
+	Failure       *Failure `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6144,7 +6376,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6157,7 +6389,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -6209,6 +6441,13 @@ func (x *ResourceChange) GetInterrupts() string {
 	return ""
 }
 
+func (x *ResourceChange) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 type Exec struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6221,7 +6460,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6472,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6485,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Exec) GetId() string {
@@ -6286,7 +6525,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +6537,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +6550,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -6337,7 +6576,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6349,7 +6588,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6362,7 +6601,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -6453,7 +6692,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6465,7 +6704,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6478,7 +6717,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Verify) GetId() string {
@@ -6497,7 +6736,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6509,7 +6748,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6522,7 +6761,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -6540,13 +6779,14 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x0eConfirmRequest\x12\x14\n" +
 	"\x05ports\x18\x01 \x03(\rR\x05ports\"<\n" +
 	"\x0fConfirmResponse\x12)\n" +
-	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"\x83\x01\n" +
+	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"\x9d\x01\n" +
 	"\x05Reach\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12\x1a\n" +
 	"\bobserver\x18\x02 \x01(\tR\bobserver\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1a\n" +
 	"\bgreeting\x18\x04 \x01(\tR\bgreeting\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"?\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
+	"\arefused\x18\x06 \x01(\bR\arefused\"?\n" +
 	"\x0eSecretsRequest\x12-\n" +
 	"\asecrets\x18\x01 \x03(\v2\x13.agent.v1.SecretRefR\asecrets\";\n" +
 	"\tSecretRef\x12\x12\n" +
@@ -6641,17 +6881,20 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04load\x18\x02 \x01(\x01R\x04load\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x124\n" +
 	"\x16memory_available_bytes\x18\x04 \x01(\x04R\x14memoryAvailableBytes\x12;\n" +
-	"\vfilesystems\x18\x05 \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"m\n" +
+	"\vfilesystems\x18\x05 \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"\xb0\x01\n" +
 	"\x0fFilesystemUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12'\n" +
-	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\"6\n" +
+	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12\x16\n" +
+	"\x06inodes\x18\x04 \x01(\x04R\x06inodes\x12)\n" +
+	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"6\n" +
 	"\tReachList\x12)\n" +
-	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"7\n" +
+	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"Z\n" +
 	"\x05Probe\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05ports\x18\x02 \x03(\rR\x05ports\"k\n" +
+	"\x05ports\x18\x02 \x03(\rR\x05ports\x12!\n" +
+	"\fconnect_only\x18\x03 \x01(\bR\vconnectOnly\"k\n" +
 	"\aPreview\x12+\n" +
 	"\adesired\x18\x01 \x01(\v2\x11.agent.v1.DesiredR\adesired\x123\n" +
 	"\n" +
@@ -7006,7 +7249,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vvpn_address\x18\a \x01(\tR\n" +
 	"vpnAddress\x12+\n" +
 	"\x11further_addresses\x18\b \x03(\tR\x10furtherAddresses\x12\x18\n" +
-	"\aleaving\x18\t \x01(\bR\aleaving\"\xbf\x03\n" +
+	"\aleaving\x18\t \x01(\bR\aleaving\"\x97\x04\n" +
 	"\x06Report\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12!\n" +
 	"\fdesired_hash\x18\x02 \x01(\fR\vdesiredHash\x12'\n" +
@@ -7023,8 +7266,17 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"interrupts\x18\v \x03(\tR\n" +
 	"interrupts\x12\x16\n" +
-	"\x06failed\x18\f \x01(\bR\x06failedB\x0e\n" +
-	"\f_proven_hash\"\x88\x02\n" +
+	"\x06failed\x18\f \x01(\bR\x06failed\x12+\n" +
+	"\afailure\x18\r \x01(\v2\x11.agent.v1.FailureR\afailure\x12)\n" +
+	"\x10started_services\x18\x0e \x01(\bR\x0fstartedServicesB\x0e\n" +
+	"\f_proven_hash\"\xae\x01\n" +
+	"\aFailure\x12)\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x15.agent.v1.FailureKindR\x04kind\x12\x18\n" +
+	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
+	"\bevidence\x18\x04 \x03(\tR\bevidence\x12\x12\n" +
+	"\x04next\x18\x05 \x01(\tR\x04next\x12\x18\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\"\xc5\x02\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -7035,9 +7287,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x0freboot_required\x18\x06 \x01(\tR\x0erebootRequired\x12\x12\n" +
 	"\x04cpus\x18\a \x01(\rR\x04cpus\x12\x1d\n" +
 	"\n" +
-	"memory_mib\x18\b \x01(\rR\tmemoryMib\"'\n" +
+	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12;\n" +
+	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"'\n" +
 	"\tReportAck\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\xb7\x01\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\x89\x02\n" +
 	"\x05Proof\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\x01 \x01(\tR\n" +
@@ -7046,7 +7299,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\x0e2\x14.agent.v1.ProofStateR\x05state\x12\x1a\n" +
 	"\bexpected\x18\x04 \x01(\tR\bexpected\x12\x14\n" +
 	"\x05found\x18\x05 \x01(\tR\x05found\x12\x16\n" +
-	"\x06remedy\x18\x06 \x01(\tR\x06remedy\"\xce\x01\n" +
+	"\x06remedy\x18\x06 \x01(\tR\x06remedy\x12+\n" +
+	"\afailure\x18\a \x01(\v2\x11.agent.v1.FailureR\afailure\x12\x19\n" +
+	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01B\b\n" +
+	"\x06_holds\"\xfb\x01\n" +
 	"\x0eResourceChange\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
 	"\x04diff\x18\x02 \x01(\tR\x04diff\x12\x14\n" +
@@ -7056,7 +7312,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05audit\x18\x06 \x01(\bR\x05audit\x12\x1e\n" +
 	"\n" +
 	"interrupts\x18\a \x01(\tR\n" +
-	"interrupts\"{\n" +
+	"interrupts\x12+\n" +
+	"\afailure\x18\b \x01(\v2\x11.agent.v1.FailureR\afailure\"{\n" +
 	"\x04Exec\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x14\n" +
@@ -7077,7 +7334,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x1c\n" +
 	"\n" +
 	"VerifyDone\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id*u\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id*\xc3\x01\n" +
+	"\vFailureKind\x12\x1c\n" +
+	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +
+	"\x11FAILURE_KIND_UNIT\x10\x02\x12\x1b\n" +
+	"\x17FAILURE_KIND_CRASH_LOOP\x10\x03\x12\x1a\n" +
+	"\x16FAILURE_KIND_CONTESTED\x10\x04\x12\x19\n" +
+	"\x15FAILURE_KIND_STARTING\x10\x05\x12\x14\n" +
+	"\x10FAILURE_KIND_JOB\x10\x06*u\n" +
 	"\n" +
 	"ProofState\x12\x1b\n" +
 	"\x17PROOF_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -7107,215 +7372,222 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 	return file_agent_v1_agent_proto_rawDescData
 }
 
-var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_agent_v1_agent_proto_goTypes = []any{
-	(ProofState)(0),               // 0: agent.v1.ProofState
-	(*ConfirmRequest)(nil),        // 1: agent.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),       // 2: agent.v1.ConfirmResponse
-	(*Reach)(nil),                 // 3: agent.v1.Reach
-	(*SecretsRequest)(nil),        // 4: agent.v1.SecretsRequest
-	(*SecretRef)(nil),             // 5: agent.v1.SecretRef
-	(*SecretsResponse)(nil),       // 6: agent.v1.SecretsResponse
-	(*InitializeRequest)(nil),     // 7: agent.v1.InitializeRequest
-	(*InitializeResponse)(nil),    // 8: agent.v1.InitializeResponse
-	(*CertifyHostRequest)(nil),    // 9: agent.v1.CertifyHostRequest
-	(*CertifyHostResponse)(nil),   // 10: agent.v1.CertifyHostResponse
-	(*FetchRequest)(nil),          // 11: agent.v1.FetchRequest
-	(*FetchResponse)(nil),         // 12: agent.v1.FetchResponse
-	(*JoinRequest)(nil),           // 13: agent.v1.JoinRequest
-	(*RenewRequest)(nil),          // 14: agent.v1.RenewRequest
-	(*JoinResponse)(nil),          // 15: agent.v1.JoinResponse
-	(*Trust)(nil),                 // 16: agent.v1.Trust
-	(*AgentMessage)(nil),          // 17: agent.v1.AgentMessage
-	(*ServerMessage)(nil),         // 18: agent.v1.ServerMessage
-	(*Ask)(nil),                   // 19: agent.v1.Ask
-	(*Answer)(nil),                // 20: agent.v1.Answer
-	(*Measure)(nil),               // 21: agent.v1.Measure
-	(*Measurement)(nil),           // 22: agent.v1.Measurement
-	(*FilesystemUsage)(nil),       // 23: agent.v1.FilesystemUsage
-	(*ReachList)(nil),             // 24: agent.v1.ReachList
-	(*Probe)(nil),                 // 25: agent.v1.Probe
-	(*Preview)(nil),               // 26: agent.v1.Preview
-	(*PreviewResult)(nil),         // 27: agent.v1.PreviewResult
-	(*ListResources)(nil),         // 28: agent.v1.ListResources
-	(*ResourceList)(nil),          // 29: agent.v1.ResourceList
-	(*Upgrade)(nil),               // 30: agent.v1.Upgrade
-	(*Reboot)(nil),                // 31: agent.v1.Reboot
-	(*Task)(nil),                  // 32: agent.v1.Task
-	(*TaskResult)(nil),            // 33: agent.v1.TaskResult
-	(*TaskFile)(nil),              // 34: agent.v1.TaskFile
-	(*Examine)(nil),               // 35: agent.v1.Examine
-	(*Examination)(nil),           // 36: agent.v1.Examination
-	(*CheckOutcome)(nil),          // 37: agent.v1.CheckOutcome
-	(*Check)(nil),                 // 38: agent.v1.Check
-	(*Hello)(nil),                 // 39: agent.v1.Hello
-	(*Welcome)(nil),               // 40: agent.v1.Welcome
-	(*Desired)(nil),               // 41: agent.v1.Desired
-	(*ComponentRef)(nil),          // 42: agent.v1.ComponentRef
-	(*Want)(nil),                  // 43: agent.v1.Want
-	(*Component)(nil),             // 44: agent.v1.Component
-	(*MachineComponent)(nil),      // 45: agent.v1.MachineComponent
-	(*VpnMember)(nil),             // 46: agent.v1.VpnMember
-	(*VpnComponent)(nil),          // 47: agent.v1.VpnComponent
-	(*VpnNode)(nil),               // 48: agent.v1.VpnNode
-	(*OperatingSystem)(nil),       // 49: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),         // 50: agent.v1.PoolComponent
-	(*Repository)(nil),            // 51: agent.v1.Repository
-	(*Package)(nil),               // 52: agent.v1.Package
-	(*Download)(nil),              // 53: agent.v1.Download
-	(*Group)(nil),                 // 54: agent.v1.Group
-	(*Ssh)(nil),                   // 55: agent.v1.Ssh
-	(*KernelModule)(nil),          // 56: agent.v1.KernelModule
-	(*Swap)(nil),                  // 57: agent.v1.Swap
-	(*Filesystem)(nil),            // 58: agent.v1.Filesystem
-	(*Networking)(nil),            // 59: agent.v1.Networking
-	(*Route)(nil),                 // 60: agent.v1.Route
-	(*OsPolicy)(nil),              // 61: agent.v1.OsPolicy
-	(*File)(nil),                  // 62: agent.v1.File
-	(*User)(nil),                  // 63: agent.v1.User
-	(*Firewall)(nil),              // 64: agent.v1.Firewall
-	(*FirewallRule)(nil),          // 65: agent.v1.FirewallRule
-	(*PortRange)(nil),             // 66: agent.v1.PortRange
-	(*Service)(nil),               // 67: agent.v1.Service
-	(*Dependency)(nil),            // 68: agent.v1.Dependency
-	(*Initializer)(nil),           // 69: agent.v1.Initializer
-	(*MemberChunk)(nil),           // 70: agent.v1.MemberChunk
-	(*Member)(nil),                // 71: agent.v1.Member
-	(*Report)(nil),                // 72: agent.v1.Report
-	(*Facts)(nil),                 // 73: agent.v1.Facts
-	(*ReportAck)(nil),             // 74: agent.v1.ReportAck
-	(*Proof)(nil),                 // 75: agent.v1.Proof
-	(*ResourceChange)(nil),        // 76: agent.v1.ResourceChange
-	(*Exec)(nil),                  // 77: agent.v1.Exec
-	(*ExecCancel)(nil),            // 78: agent.v1.ExecCancel
-	(*ExecOutput)(nil),            // 79: agent.v1.ExecOutput
-	(*Verify)(nil),                // 80: agent.v1.Verify
-	(*VerifyDone)(nil),            // 81: agent.v1.VerifyDone
-	nil,                           // 82: agent.v1.Task.EnvironmentEntry
-	nil,                           // 83: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                           // 84: agent.v1.MachineComponent.ProgramsEntry
-	nil,                           // 85: agent.v1.PoolComponent.VariablesEntry
-	nil,                           // 86: agent.v1.PoolComponent.SysctlEntry
-	nil,                           // 87: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil), // 88: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 89: google.protobuf.Duration
+	(FailureKind)(0),              // 0: agent.v1.FailureKind
+	(ProofState)(0),               // 1: agent.v1.ProofState
+	(*ConfirmRequest)(nil),        // 2: agent.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),       // 3: agent.v1.ConfirmResponse
+	(*Reach)(nil),                 // 4: agent.v1.Reach
+	(*SecretsRequest)(nil),        // 5: agent.v1.SecretsRequest
+	(*SecretRef)(nil),             // 6: agent.v1.SecretRef
+	(*SecretsResponse)(nil),       // 7: agent.v1.SecretsResponse
+	(*InitializeRequest)(nil),     // 8: agent.v1.InitializeRequest
+	(*InitializeResponse)(nil),    // 9: agent.v1.InitializeResponse
+	(*CertifyHostRequest)(nil),    // 10: agent.v1.CertifyHostRequest
+	(*CertifyHostResponse)(nil),   // 11: agent.v1.CertifyHostResponse
+	(*FetchRequest)(nil),          // 12: agent.v1.FetchRequest
+	(*FetchResponse)(nil),         // 13: agent.v1.FetchResponse
+	(*JoinRequest)(nil),           // 14: agent.v1.JoinRequest
+	(*RenewRequest)(nil),          // 15: agent.v1.RenewRequest
+	(*JoinResponse)(nil),          // 16: agent.v1.JoinResponse
+	(*Trust)(nil),                 // 17: agent.v1.Trust
+	(*AgentMessage)(nil),          // 18: agent.v1.AgentMessage
+	(*ServerMessage)(nil),         // 19: agent.v1.ServerMessage
+	(*Ask)(nil),                   // 20: agent.v1.Ask
+	(*Answer)(nil),                // 21: agent.v1.Answer
+	(*Measure)(nil),               // 22: agent.v1.Measure
+	(*Measurement)(nil),           // 23: agent.v1.Measurement
+	(*FilesystemUsage)(nil),       // 24: agent.v1.FilesystemUsage
+	(*ReachList)(nil),             // 25: agent.v1.ReachList
+	(*Probe)(nil),                 // 26: agent.v1.Probe
+	(*Preview)(nil),               // 27: agent.v1.Preview
+	(*PreviewResult)(nil),         // 28: agent.v1.PreviewResult
+	(*ListResources)(nil),         // 29: agent.v1.ListResources
+	(*ResourceList)(nil),          // 30: agent.v1.ResourceList
+	(*Upgrade)(nil),               // 31: agent.v1.Upgrade
+	(*Reboot)(nil),                // 32: agent.v1.Reboot
+	(*Task)(nil),                  // 33: agent.v1.Task
+	(*TaskResult)(nil),            // 34: agent.v1.TaskResult
+	(*TaskFile)(nil),              // 35: agent.v1.TaskFile
+	(*Examine)(nil),               // 36: agent.v1.Examine
+	(*Examination)(nil),           // 37: agent.v1.Examination
+	(*CheckOutcome)(nil),          // 38: agent.v1.CheckOutcome
+	(*Check)(nil),                 // 39: agent.v1.Check
+	(*Hello)(nil),                 // 40: agent.v1.Hello
+	(*Welcome)(nil),               // 41: agent.v1.Welcome
+	(*Desired)(nil),               // 42: agent.v1.Desired
+	(*ComponentRef)(nil),          // 43: agent.v1.ComponentRef
+	(*Want)(nil),                  // 44: agent.v1.Want
+	(*Component)(nil),             // 45: agent.v1.Component
+	(*MachineComponent)(nil),      // 46: agent.v1.MachineComponent
+	(*VpnMember)(nil),             // 47: agent.v1.VpnMember
+	(*VpnComponent)(nil),          // 48: agent.v1.VpnComponent
+	(*VpnNode)(nil),               // 49: agent.v1.VpnNode
+	(*OperatingSystem)(nil),       // 50: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),         // 51: agent.v1.PoolComponent
+	(*Repository)(nil),            // 52: agent.v1.Repository
+	(*Package)(nil),               // 53: agent.v1.Package
+	(*Download)(nil),              // 54: agent.v1.Download
+	(*Group)(nil),                 // 55: agent.v1.Group
+	(*Ssh)(nil),                   // 56: agent.v1.Ssh
+	(*KernelModule)(nil),          // 57: agent.v1.KernelModule
+	(*Swap)(nil),                  // 58: agent.v1.Swap
+	(*Filesystem)(nil),            // 59: agent.v1.Filesystem
+	(*Networking)(nil),            // 60: agent.v1.Networking
+	(*Route)(nil),                 // 61: agent.v1.Route
+	(*OsPolicy)(nil),              // 62: agent.v1.OsPolicy
+	(*File)(nil),                  // 63: agent.v1.File
+	(*User)(nil),                  // 64: agent.v1.User
+	(*Firewall)(nil),              // 65: agent.v1.Firewall
+	(*FirewallRule)(nil),          // 66: agent.v1.FirewallRule
+	(*PortRange)(nil),             // 67: agent.v1.PortRange
+	(*Service)(nil),               // 68: agent.v1.Service
+	(*Dependency)(nil),            // 69: agent.v1.Dependency
+	(*Initializer)(nil),           // 70: agent.v1.Initializer
+	(*MemberChunk)(nil),           // 71: agent.v1.MemberChunk
+	(*Member)(nil),                // 72: agent.v1.Member
+	(*Report)(nil),                // 73: agent.v1.Report
+	(*Failure)(nil),               // 74: agent.v1.Failure
+	(*Facts)(nil),                 // 75: agent.v1.Facts
+	(*ReportAck)(nil),             // 76: agent.v1.ReportAck
+	(*Proof)(nil),                 // 77: agent.v1.Proof
+	(*ResourceChange)(nil),        // 78: agent.v1.ResourceChange
+	(*Exec)(nil),                  // 79: agent.v1.Exec
+	(*ExecCancel)(nil),            // 80: agent.v1.ExecCancel
+	(*ExecOutput)(nil),            // 81: agent.v1.ExecOutput
+	(*Verify)(nil),                // 82: agent.v1.Verify
+	(*VerifyDone)(nil),            // 83: agent.v1.VerifyDone
+	nil,                           // 84: agent.v1.Task.EnvironmentEntry
+	nil,                           // 85: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                           // 86: agent.v1.MachineComponent.ProgramsEntry
+	nil,                           // 87: agent.v1.PoolComponent.VariablesEntry
+	nil,                           // 88: agent.v1.PoolComponent.SysctlEntry
+	nil,                           // 89: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil), // 90: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 91: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
-	3,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
-	5,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	88,  // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	88,  // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
-	16,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	39,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	43,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	72,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	79,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	81,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
-	20,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	40,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	41,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	44,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	77,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	78,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	80,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	74,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
-	16,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
-	19,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	25,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	26,  // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	28,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	30,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	31,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	35,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	32,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
-	21,  // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	24,  // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	27,  // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	29,  // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	36,  // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	33,  // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	22,  // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	88,  // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	23,  // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	3,   // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	41,  // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	44,  // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
-	76,  // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	76,  // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	82,  // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	89,  // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	89,  // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	34,  // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	88,  // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	88,  // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	38,  // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	37,  // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	89,  // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	88,  // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	88,  // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	16,  // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	42,  // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	49,  // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	83,  // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	46,  // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	84,  // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	48,  // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	51,  // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	52,  // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	62,  // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	63,  // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	89,  // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	64,  // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	67,  // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	85,  // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	53,  // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	54,  // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	55,  // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	86,  // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	56,  // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	57,  // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	58,  // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	59,  // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	61,  // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	5,   // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	38,  // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	87,  // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	60,  // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	65,  // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	65,  // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	66,  // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	68,  // 83: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	69,  // 84: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	89,  // 85: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	71,  // 86: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	75,  // 87: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	76,  // 88: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	73,  // 89: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	0,   // 90: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	88,  // 91: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	89,  // 92: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	13,  // 93: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	14,  // 94: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	17,  // 95: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	1,   // 96: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	4,   // 97: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	7,   // 98: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	9,   // 99: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	11,  // 100: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	15,  // 101: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	15,  // 102: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	18,  // 103: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	2,   // 104: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	6,   // 105: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	8,   // 106: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	10,  // 107: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	12,  // 108: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	101, // [101:109] is the sub-list for method output_type
-	93,  // [93:101] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	4,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
+	6,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
+	90,  // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	90,  // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	17,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
+	40,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	44,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	73,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	81,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	83,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	21,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
+	41,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	42,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	45,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	79,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	80,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	82,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	76,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	17,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
+	20,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
+	26,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	27,  // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	29,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	31,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	32,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	36,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	33,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
+	22,  // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	25,  // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	28,  // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	30,  // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	37,  // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	34,  // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	23,  // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	90,  // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	24,  // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	4,   // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	42,  // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	45,  // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
+	78,  // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	78,  // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	84,  // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	91,  // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	91,  // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	35,  // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	90,  // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	90,  // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	39,  // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	38,  // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	91,  // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	90,  // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	90,  // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	17,  // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	43,  // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	50,  // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	85,  // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	47,  // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	86,  // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	49,  // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	52,  // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	53,  // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	63,  // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	64,  // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	91,  // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	65,  // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	68,  // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	87,  // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	54,  // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	55,  // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	56,  // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	88,  // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	57,  // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	58,  // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	59,  // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	60,  // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	62,  // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	6,   // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	39,  // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	89,  // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	61,  // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	66,  // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	66,  // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	67,  // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	69,  // 83: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	70,  // 84: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	91,  // 85: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	72,  // 86: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	77,  // 87: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	78,  // 88: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	75,  // 89: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	74,  // 90: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	0,   // 91: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	24,  // 92: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	1,   // 93: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	74,  // 94: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	90,  // 95: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	74,  // 96: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	91,  // 97: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	14,  // 98: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	15,  // 99: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	18,  // 100: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	2,   // 101: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	5,   // 102: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	8,   // 103: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	10,  // 104: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	12,  // 105: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	16,  // 106: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	16,  // 107: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	19,  // 108: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	3,   // 109: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	7,   // 110: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	9,   // 111: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	11,  // 112: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	13,  // 113: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	106, // [106:114] is the sub-list for method output_type
+	98,  // [98:106] is the sub-list for method input_type
+	98,  // [98:98] is the sub-list for extension type_name
+	98,  // [98:98] is the sub-list for extension extendee
+	0,   // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -7371,7 +7643,8 @@ func file_agent_v1_agent_proto_init() {
 	file_agent_v1_agent_proto_msgTypes[62].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[66].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[71].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[78].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[75].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[79].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -7382,8 +7655,8 @@ func file_agent_v1_agent_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   87,
+			NumEnums:      2,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -44,7 +44,13 @@ type Event struct {
 	// Shared by all events that one request caused.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The workflow run that the event concerns, if any.
-	Run           string `protobuf:"bytes,11,opt,name=run,proto3" json:"run,omitempty"`
+	Run string `protobuf:"bytes,11,opt,name=run,proto3" json:"run,omitempty"`
+	// The failure that the event reports, if any.
+	Failure *Failure `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
+	// How often the failure has occurred, if more than once. A repetition updates the event instead of adding one.
+	Count uint32 `protobuf:"varint,13,opt,name=count,proto3" json:"count,omitempty"`
+	// When it last occurred, if more than once.
+	LastTime      *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,11 +162,32 @@ func (x *Event) GetRun() string {
 	return ""
 }
 
+func (x *Event) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Event) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Event) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
 var File_provisionr_v1_event_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x19provisionr/v1/event.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\"\xd7\x02\n" +
+	"\x19provisionr/v1/event.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x18provisionr/v1/meta.proto\"\xea\x03\n" +
 	"\x05Event\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -174,7 +201,10 @@ const file_provisionr_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\n" +
 	" \x01(\tR\trequestId\x12\x10\n" +
-	"\x03run\x18\v \x01(\tR\x03runBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x03run\x18\v \x01(\tR\x03run\x126\n" +
+	"\afailure\x18\f \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12\x1a\n" +
+	"\x05count\x18\r \x01(\rB\x04\xb0\xed\x18\x06R\x05count\x12=\n" +
+	"\tlast_time\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\blastTimeBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_event_proto_rawDescOnce sync.Once
@@ -194,16 +224,19 @@ var file_provisionr_v1_event_proto_goTypes = []any{
 	(*Version)(nil),               // 1: provisionr.v1.Version
 	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
 	(*Caller)(nil),                // 3: provisionr.v1.Caller
+	(*Failure)(nil),               // 4: provisionr.v1.Failure
 }
 var file_provisionr_v1_event_proto_depIdxs = []int32{
 	1, // 0: provisionr.v1.Event.version:type_name -> provisionr.v1.Version
 	2, // 1: provisionr.v1.Event.time:type_name -> google.protobuf.Timestamp
 	3, // 2: provisionr.v1.Event.caller:type_name -> provisionr.v1.Caller
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 3: provisionr.v1.Event.failure:type_name -> provisionr.v1.Failure
+	2, // 4: provisionr.v1.Event.last_time:type_name -> google.protobuf.Timestamp
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_event_proto_init() }
@@ -212,6 +245,7 @@ func file_provisionr_v1_event_proto_init() {
 		return
 	}
 	file_provisionr_v1_access_proto_init()
+	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

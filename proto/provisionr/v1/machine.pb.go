@@ -436,7 +436,13 @@ type MachineStatus struct {
 	// Why an operator asked to replace the machine. Empty if no replacement is requested.
 	Replace string `protobuf:"bytes,30,opt,name=replace,proto3" json:"replace,omitempty"`
 	// Whether the machine is running a job. Set only in pools with spec.jobs.
-	Job           *JobStatus `protobuf:"bytes,35,opt,name=job,proto3" json:"job,omitempty"`
+	Job *JobStatus `protobuf:"bytes,35,opt,name=job,proto3" json:"job,omitempty"`
+	// What keeps the machine from being ready or from taking a change. Unset if nothing does.
+	Failure *Failure `protobuf:"bytes,36,opt,name=failure,proto3" json:"failure,omitempty"`
+	// What needs attention although the machine stays in service: a failed job of a timer, or a disk that is filling up.
+	Warnings []*Failure `protobuf:"bytes,37,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
+	StillServes   bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,6 +694,27 @@ func (x *MachineStatus) GetJob() *JobStatus {
 	return nil
 }
 
+func (x *MachineStatus) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *MachineStatus) GetWarnings() []*Failure {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *MachineStatus) GetStillServes() bool {
+	if x != nil {
+		return x.StillServes
+	}
+	return false
+}
+
 // Turn is a machine's permission to interrupt its services. It ends when the machine is proven again and the pool's checks pass.
 type Turn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -836,8 +863,10 @@ type Facts struct {
 	// Why the machine needs a reboot. Empty if it does not.
 	RebootRequired string `protobuf:"bytes,6,opt,name=reboot_required,json=rebootRequired,proto3" json:"reboot_required,omitempty"`
 	// The number of CPUs visible to the machine.
-	Cpus          uint32 `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
-	MemoryMib     uint32 `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	Cpus      uint32 `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	MemoryMib uint32 `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	// The root file system and those that the pool lists. Small changes are not reported.
+	Filesystems   []*DiskUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -928,6 +957,93 @@ func (x *Facts) GetMemoryMib() uint32 {
 	return 0
 }
 
+func (x *Facts) GetFilesystems() []*DiskUsage {
+	if x != nil {
+		return x.Filesystems
+	}
+	return nil
+}
+
+// DiskUsage is how full a file system is.
+type DiskUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mount point.
+	Path      string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	SizeBytes uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// The space that users other than root can still use.
+	AvailableBytes uint64 `protobuf:"varint,3,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
+	// 0 if the file system has no fixed number of inodes.
+	Inodes          uint64 `protobuf:"varint,4,opt,name=inodes,proto3" json:"inodes,omitempty"`
+	AvailableInodes uint64 `protobuf:"varint,5,opt,name=available_inodes,json=availableInodes,proto3" json:"available_inodes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *DiskUsage) Reset() {
+	*x = DiskUsage{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskUsage) ProtoMessage() {}
+
+func (x *DiskUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskUsage.ProtoReflect.Descriptor instead.
+func (*DiskUsage) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *DiskUsage) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *DiskUsage) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *DiskUsage) GetAvailableBytes() uint64 {
+	if x != nil {
+		return x.AvailableBytes
+	}
+	return 0
+}
+
+func (x *DiskUsage) GetInodes() uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return 0
+}
+
+func (x *DiskUsage) GetAvailableInodes() uint64 {
+	if x != nil {
+		return x.AvailableInodes
+	}
+	return 0
+}
+
 // Notice is a provider's warning that it will reclaim or disrupt a machine.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -942,7 +1058,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1070,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1083,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Notice) GetKind() string {
@@ -1015,14 +1131,18 @@ type AgentStatus struct {
 	// True if this agent version waits for a turn before disruptive steps.
 	TakesTurns bool `protobuf:"varint,11,opt,name=takes_turns,json=takesTurns,proto3" json:"takes_turns,omitempty"`
 	// True if message describes an error.
-	Failed        bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Failed bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The first step that the agent cannot apply. Older agents set only message and failed.
+	Failure *Failure `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"`
+	// True if the agent started or restarted a service to reach this desired state.
+	StartedServices bool `protobuf:"varint,14,opt,name=started_services,json=startedServices,proto3" json:"started_services,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1154,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1167,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -1134,6 +1254,20 @@ func (x *AgentStatus) GetFailed() bool {
 	return false
 }
 
+func (x *AgentStatus) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *AgentStatus) GetStartedServices() bool {
+	if x != nil {
+		return x.StartedServices
+	}
+	return false
+}
+
 // BootEvidence holds diagnostics from a failed boot.
 type BootEvidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1146,7 +1280,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1292,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1305,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -1227,7 +1361,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1373,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1386,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -1437,7 +1571,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1583,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1596,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -1543,7 +1677,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1689,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1702,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Choice) GetImage() string {
@@ -1702,7 +1836,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1848,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1861,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -1808,7 +1942,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1954,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1967,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -1874,7 +2008,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +2020,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +2033,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -1954,14 +2088,20 @@ type Proof struct {
 	// When the result last changed.
 	At *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=at,proto3" json:"at,omitempty"`
 	// The hash of the observer's desired state at the time of the check.
-	DesiredHash   string `protobuf:"bytes,9,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
+	DesiredHash string `protobuf:"bytes,9,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
+	// Details of a failed proof, if the agent knows more than what it found.
+	Failure *Failure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
+	// For a check that must pass on any machine or on one: whether it passes on this one.
+	Holds *bool `protobuf:"varint,11,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
+	// Set if the observer cannot repeat the proof now. The state is then unspecified, and found describes the past. Never stored.
+	Missing       *MissingProof `protobuf:"bytes,12,opt,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2113,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2126,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Proof) GetMachine() string {
@@ -2052,11 +2192,96 @@ func (x *Proof) GetDesiredHash() string {
 	return ""
 }
 
+func (x *Proof) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Proof) GetHolds() bool {
+	if x != nil && x.Holds != nil {
+		return *x.Holds
+	}
+	return false
+}
+
+func (x *Proof) GetMissing() *MissingProof {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+// MissingProof says why a proof is not current, and how old its last result is.
+type MissingProof struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For example "the agent of web-2 is not connected".
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// When the observer last reported.
+	Observed *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=observed,proto3" json:"observed,omitempty"`
+	// The result at that time.
+	Last          ProofState `protobuf:"varint,3,opt,name=last,proto3,enum=provisionr.v1.ProofState" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingProof) Reset() {
+	*x = MissingProof{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingProof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingProof) ProtoMessage() {}
+
+func (x *MissingProof) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
+func (*MissingProof) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *MissingProof) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *MissingProof) GetObserved() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Observed
+	}
+	return nil
+}
+
+func (x *MissingProof) GetLast() ProofState {
+	if x != nil {
+		return x.Last
+	}
+	return ProofState_PROOF_STATE_UNSPECIFIED
+}
+
 var File_provisionr_v1_machine_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
+	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
 	"\aMachine\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineSpecR\x04spec\x124\n" +
@@ -2075,8 +2300,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xa9\n" +
-	"\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xc4\v\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -2114,7 +2338,10 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x04turn\x18\x1c \x01(\v2\x13.provisionr.v1.TurnB\x04\xb0\xed\x18\x05R\x04turn\x12=\n" +
 	"\tproven_at\x18\x1d \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x05R\bprovenAt\x12\x1e\n" +
 	"\areplace\x18\x1e \x01(\tB\x04\xb0\xed\x18\x05R\areplace\x120\n" +
-	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusB\x04\xb0\xed\x18\x05R\x03job\"\x88\x01\n" +
+	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusB\x04\xb0\xed\x18\x05R\x03job\x126\n" +
+	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
+	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
+	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\"\x88\x01\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
@@ -2123,7 +2350,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\x88\x02\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xca\x02\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -2134,11 +2361,19 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x0freboot_required\x18\x06 \x01(\tR\x0erebootRequired\x12\x12\n" +
 	"\x04cpus\x18\a \x01(\rR\x04cpus\x12\x1d\n" +
 	"\n" +
-	"memory_mib\x18\b \x01(\rR\tmemoryMib\"b\n" +
+	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12@\n" +
+	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageB\x04\xb0\xed\x18\x06R\vfilesystems\"\xaa\x01\n" +
+	"\tDiskUsage\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12'\n" +
+	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12\x16\n" +
+	"\x06inodes\x18\x04 \x01(\x04R\x06inodes\x12)\n" +
+	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"b\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xbd\x03\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xa6\x04\n" +
 	"\vAgentStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12!\n" +
@@ -2156,7 +2391,9 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"interrupts\x12%\n" +
 	"\vtakes_turns\x18\v \x01(\bB\x04\xb0\xed\x18\x05R\n" +
 	"takesTurns\x12\x1c\n" +
-	"\x06failed\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06failedB\x0e\n" +
+	"\x06failed\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06failed\x126\n" +
+	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12/\n" +
+	"\x10started_services\x18\x0e \x01(\bB\x04\xb0\xed\x18\x06R\x0fstartedServicesB\x0e\n" +
 	"\f_proven_hash\"Z\n" +
 	"\fBootEvidence\x12\x18\n" +
 	"\aconsole\x18\x01 \x01(\tR\aconsole\x120\n" +
@@ -2250,7 +2487,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\ragent_version\x18\x05 \x01(\tR\fagentVersion\x1a>\n" +
 	"\x10AgentSha256Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x03\n" +
 	"\x05Proof\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x1e\n" +
 	"\n" +
@@ -2262,7 +2499,16 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x05found\x18\x06 \x01(\tR\x05found\x12\x16\n" +
 	"\x06remedy\x18\a \x01(\tR\x06remedy\x12*\n" +
 	"\x02at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12!\n" +
-	"\fdesired_hash\x18\t \x01(\tR\vdesiredHash*\x8b\x02\n" +
+	"\fdesired_hash\x18\t \x01(\tR\vdesiredHash\x126\n" +
+	"\afailure\x18\n" +
+	" \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12\x1f\n" +
+	"\x05holds\x18\v \x01(\bB\x04\xb0\xed\x18\x06H\x00R\x05holds\x88\x01\x01\x125\n" +
+	"\amissing\x18\f \x01(\v2\x1b.provisionr.v1.MissingProofR\amissingB\b\n" +
+	"\x06_holds\"\x8d\x01\n" +
+	"\fMissingProof\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x126\n" +
+	"\bobserved\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bobserved\x12-\n" +
+	"\x04last\x18\x03 \x01(\x0e2\x19.provisionr.v1.ProofStateR\x04last*\x8b\x02\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rPHASE_PENDING\x10\x01\x12\x13\n" +
@@ -2299,7 +2545,7 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
@@ -2309,84 +2555,95 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*Turn)(nil),                  // 5: provisionr.v1.Turn
 	(*Reboot)(nil),                // 6: provisionr.v1.Reboot
 	(*Facts)(nil),                 // 7: provisionr.v1.Facts
-	(*Notice)(nil),                // 8: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 9: provisionr.v1.AgentStatus
-	(*BootEvidence)(nil),          // 10: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 11: provisionr.v1.LaunchRequest
-	(*KeptDisk)(nil),              // 12: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 13: provisionr.v1.Choice
-	(*Wish)(nil),                  // 14: provisionr.v1.Wish
-	(*Offer)(nil),                 // 15: provisionr.v1.Offer
-	(*Seed)(nil),                  // 16: provisionr.v1.Seed
-	(*Proof)(nil),                 // 17: provisionr.v1.Proof
-	nil,                           // 18: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 19: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 20: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 21: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 22: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 23: provisionr.v1.Hardware
-	(*Image)(nil),                 // 24: provisionr.v1.Image
-	(*Placement)(nil),             // 25: provisionr.v1.Placement
-	(*Spot)(nil),                  // 26: provisionr.v1.Spot
-	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 28: provisionr.v1.JobStatus
-	(*Network)(nil),               // 29: provisionr.v1.Network
+	(*DiskUsage)(nil),             // 8: provisionr.v1.DiskUsage
+	(*Notice)(nil),                // 9: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 10: provisionr.v1.AgentStatus
+	(*BootEvidence)(nil),          // 11: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 12: provisionr.v1.LaunchRequest
+	(*KeptDisk)(nil),              // 13: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 14: provisionr.v1.Choice
+	(*Wish)(nil),                  // 15: provisionr.v1.Wish
+	(*Offer)(nil),                 // 16: provisionr.v1.Offer
+	(*Seed)(nil),                  // 17: provisionr.v1.Seed
+	(*Proof)(nil),                 // 18: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 19: provisionr.v1.MissingProof
+	nil,                           // 20: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 21: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 22: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 23: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 24: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 25: provisionr.v1.Hardware
+	(*Image)(nil),                 // 26: provisionr.v1.Image
+	(*Placement)(nil),             // 27: provisionr.v1.Placement
+	(*Spot)(nil),                  // 28: provisionr.v1.Spot
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 30: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 31: provisionr.v1.Failure
+	(*Network)(nil),               // 32: provisionr.v1.Network
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	21, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	23, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
 	3,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
 	4,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	22, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	23, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	24, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	25, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	26, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	24, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	25, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	26, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	27, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	28, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
 	0,  // 8: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	27, // 9: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	27, // 10: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	11, // 11: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	27, // 12: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	9,  // 13: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	10, // 14: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	27, // 15: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	8,  // 16: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	29, // 9: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	29, // 10: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	12, // 11: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	29, // 12: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	10, // 13: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	11, // 14: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	29, // 15: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	9,  // 16: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
 	7,  // 17: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
 	6,  // 18: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
 	6,  // 19: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
 	5,  // 20: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	27, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	28, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	27, // 23: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	27, // 24: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	27, // 25: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	27, // 26: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	27, // 27: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	27, // 28: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	27, // 29: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	22, // 30: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	23, // 31: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	16, // 32: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	13, // 33: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	24, // 34: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	25, // 35: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	26, // 36: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	18, // 37: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	19, // 38: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	22, // 39: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	23, // 40: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	24, // 41: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	25, // 42: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	26, // 43: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	29, // 44: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	13, // 45: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	20, // 46: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 47: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	27, // 48: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	29, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	30, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	31, // 23: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	31, // 24: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	29, // 25: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	29, // 26: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	29, // 27: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	29, // 28: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	8,  // 29: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	29, // 30: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	29, // 31: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	31, // 32: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	29, // 33: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	24, // 34: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	25, // 35: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	17, // 36: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	14, // 37: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	26, // 38: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	27, // 39: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	28, // 40: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	20, // 41: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	21, // 42: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	24, // 43: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	25, // 44: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	26, // 45: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	27, // 46: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	28, // 47: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	32, // 48: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	14, // 49: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	22, // 50: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 51: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	29, // 52: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	31, // 53: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	19, // 54: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	29, // 55: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 56: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -2394,18 +2651,20 @@ func file_provisionr_v1_machine_proto_init() {
 	if File_provisionr_v1_machine_proto != nil {
 		return
 	}
+	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[7].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[8].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,6 +24,74 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// WaitKind classifies a RolloutWait.
+type WaitKind int32
+
+const (
+	WaitKind_WAIT_KIND_UNSPECIFIED WaitKind = 0
+	// Machines that have the change are being watched: rollout.healthyFor.
+	WaitKind_WAIT_KIND_WATCH WaitKind = 1
+	// The first wave is proven, and rollout.pause asks for approval.
+	WaitKind_WAIT_KIND_APPROVAL WaitKind = 2
+	// The pool's checks do not pass.
+	WaitKind_WAIT_KIND_CHECKS WaitKind = 3
+	// Machines that are out of service use up safety.maxUnavailable.
+	WaitKind_WAIT_KIND_BUDGET WaitKind = 4
+	// No maintenance window is open.
+	WaitKind_WAIT_KIND_WINDOW WaitKind = 5
+	// A machine must first finish its job, drain, or recover.
+	WaitKind_WAIT_KIND_MACHINE WaitKind = 6
+)
+
+// Enum value maps for WaitKind.
+var (
+	WaitKind_name = map[int32]string{
+		0: "WAIT_KIND_UNSPECIFIED",
+		1: "WAIT_KIND_WATCH",
+		2: "WAIT_KIND_APPROVAL",
+		3: "WAIT_KIND_CHECKS",
+		4: "WAIT_KIND_BUDGET",
+		5: "WAIT_KIND_WINDOW",
+		6: "WAIT_KIND_MACHINE",
+	}
+	WaitKind_value = map[string]int32{
+		"WAIT_KIND_UNSPECIFIED": 0,
+		"WAIT_KIND_WATCH":       1,
+		"WAIT_KIND_APPROVAL":    2,
+		"WAIT_KIND_CHECKS":      3,
+		"WAIT_KIND_BUDGET":      4,
+		"WAIT_KIND_WINDOW":      5,
+		"WAIT_KIND_MACHINE":     6,
+	}
+)
+
+func (x WaitKind) Enum() *WaitKind {
+	p := new(WaitKind)
+	*p = x
+	return p
+}
+
+func (x WaitKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_pool_proto_enumTypes[0].Descriptor()
+}
+
+func (WaitKind) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_pool_proto_enumTypes[0]
+}
+
+func (x WaitKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitKind.Descriptor instead.
+func (WaitKind) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{0}
+}
+
 // Pool is a set of machines that all match one set of assumptions.
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -157,7 +225,11 @@ type Rollout struct {
 	// service. They are refilled in this order when the pool grows.
 	Away []uint32 `protobuf:"varint,9,rep,packed,name=away,proto3" json:"away,omitempty"`
 	// The highest slot number covered by the list of gaps.
-	Top           uint32 `protobuf:"varint,10,opt,name=top,proto3" json:"top,omitempty"`
+	Top uint32 `protobuf:"varint,10,opt,name=top,proto3" json:"top,omitempty"`
+	// The failure that halted the rollout. Unset if an operator did.
+	Failure *Failure `protobuf:"bytes,11,opt,name=failure,proto3" json:"failure,omitempty"`
+	// Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
+	Wait          *RolloutWait `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +334,100 @@ func (x *Rollout) GetTop() uint32 {
 	return 0
 }
 
+func (x *Rollout) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Rollout) GetWait() *RolloutWait {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+// RolloutWait is the leader's reason for holding a change back.
+type RolloutWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  WaitKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=provisionr.v1.WaitKind" json:"kind,omitempty"`
+	// The slot that is waited for, if any.
+	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	// One sentence for people.
+	Message string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Since   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// When the wait ends by itself, if that is known.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolloutWait) Reset() {
+	*x = RolloutWait{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolloutWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolloutWait) ProtoMessage() {}
+
+func (x *RolloutWait) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolloutWait.ProtoReflect.Descriptor instead.
+func (*RolloutWait) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RolloutWait) GetKind() WaitKind {
+	if x != nil {
+		return x.Kind
+	}
+	return WaitKind_WAIT_KIND_UNSPECIFIED
+}
+
+func (x *RolloutWait) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *RolloutWait) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *RolloutWait) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *RolloutWait) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
 // Initialization records that a machine runs, or has run, a service's initialize command for its pool.
 type Initialization struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -278,7 +444,7 @@ type Initialization struct {
 
 func (x *Initialization) Reset() {
 	*x = Initialization{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -290,7 +456,7 @@ func (x *Initialization) String() string {
 func (*Initialization) ProtoMessage() {}
 
 func (x *Initialization) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -303,7 +469,7 @@ func (x *Initialization) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initialization.ProtoReflect.Descriptor instead.
 func (*Initialization) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Initialization) GetService() string {
@@ -344,14 +510,16 @@ type Revision struct {
 	At     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
 	Caller *Caller                `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
 	// True if the generation was proven on all of the pool's machines.
-	Proven        bool `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
+	Proven bool `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
+	// Set if this generation rolls the previous one back.
+	Undo          *Undo `protobuf:"bytes,7,opt,name=undo,proto3" json:"undo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -363,7 +531,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -376,7 +544,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Revision) GetPool() string {
@@ -419,6 +587,85 @@ func (x *Revision) GetProven() bool {
 		return x.Proven
 	}
 	return false
+}
+
+func (x *Revision) GetUndo() *Undo {
+	if x != nil {
+		return x.Undo
+	}
+	return nil
+}
+
+// Undo says why a generation was rolled back.
+type Undo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The generation that the pool returned to.
+	To uint64 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
+	// One sentence for people.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The slot that failed, and its failure. Both are unset if an operator asked for the undo.
+	Slot          string   `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
+	Failure       *Failure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Undo) Reset() {
+	*x = Undo{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Undo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Undo) ProtoMessage() {}
+
+func (x *Undo) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Undo.ProtoReflect.Descriptor instead.
+func (*Undo) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Undo) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *Undo) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Undo) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *Undo) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
 }
 
 // PoolSpec is the desired state of a pool.
@@ -531,7 +778,7 @@ type PoolSpec struct {
 
 func (x *PoolSpec) Reset() {
 	*x = PoolSpec{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +790,7 @@ func (x *PoolSpec) String() string {
 func (*PoolSpec) ProtoMessage() {}
 
 func (x *PoolSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +803,7 @@ func (x *PoolSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSpec.ProtoReflect.Descriptor instead.
 func (*PoolSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PoolSpec) GetSize() uint32 {
@@ -903,7 +1150,7 @@ type PoolEndpoint struct {
 
 func (x *PoolEndpoint) Reset() {
 	*x = PoolEndpoint{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1162,7 @@ func (x *PoolEndpoint) String() string {
 func (*PoolEndpoint) ProtoMessage() {}
 
 func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1175,7 @@ func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolEndpoint.ProtoReflect.Descriptor instead.
 func (*PoolEndpoint) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PoolEndpoint) GetService() string {
@@ -965,7 +1212,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1224,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1237,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -1031,7 +1278,7 @@ type Hardware struct {
 
 func (x *Hardware) Reset() {
 	*x = Hardware{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1290,7 @@ func (x *Hardware) String() string {
 func (*Hardware) ProtoMessage() {}
 
 func (x *Hardware) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1303,7 @@ func (x *Hardware) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hardware.ProtoReflect.Descriptor instead.
 func (*Hardware) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Hardware) GetCpus() uint32 {
@@ -1134,7 +1381,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1393,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1406,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Disk) GetSizeGib() uint32 {
@@ -1234,7 +1481,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1493,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1506,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Image) GetId() string {
@@ -1348,7 +1595,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1607,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1620,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Placement) GetZones() []string {
@@ -1466,7 +1713,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1725,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1738,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Spot) GetMaxPrice() string {
@@ -1534,7 +1781,7 @@ type Safety struct {
 
 func (x *Safety) Reset() {
 	*x = Safety{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1793,7 @@ func (x *Safety) String() string {
 func (*Safety) ProtoMessage() {}
 
 func (x *Safety) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1806,7 @@ func (x *Safety) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Safety.ProtoReflect.Descriptor instead.
 func (*Safety) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Safety) GetMaxUnavailable() uint32 {
@@ -1627,7 +1874,7 @@ type VerifyPolicy struct {
 
 func (x *VerifyPolicy) Reset() {
 	*x = VerifyPolicy{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1886,7 @@ func (x *VerifyPolicy) String() string {
 func (*VerifyPolicy) ProtoMessage() {}
 
 func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1899,7 @@ func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPolicy.ProtoReflect.Descriptor instead.
 func (*VerifyPolicy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *VerifyPolicy) GetUnprovable() []string {
@@ -1679,7 +1926,7 @@ func (x *VerifyPolicy) GetHadoopConfig() string {
 // PoolStatus is the observed state of a pool, computed from its machines on each read.
 type PoolStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of ready machines on which the current generation is proven.
+	// The same as up_to_date, under its older name. For the machines that are ready, see available.
 	Ready uint32 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
 	// The number of machines in any phase except gone.
 	Machines uint32 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"`
@@ -1689,15 +1936,21 @@ type PoolStatus struct {
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// What lifetimes, jobs and automatic scaling are doing and will do next, one sentence each.
 	Outlook []string `protobuf:"bytes,10,rep,name=outlook,proto3" json:"outlook,omitempty"`
-	// The number of machines that are in service but have not proven the current generation, and so do not count as ready.
-	Behind        uint32 `protobuf:"varint,11,opt,name=behind,proto3" json:"behind,omitempty"`
+	// The number of ready machines that have not proven the current generation.
+	Behind uint32 `protobuf:"varint,11,opt,name=behind,proto3" json:"behind,omitempty"`
+	// The number of machines that are ready, whichever generation they run.
+	Available uint32 `protobuf:"varint,12,opt,name=available,proto3" json:"available,omitempty"`
+	// The number of ready machines on which the current generation is proven.
+	UpToDate uint32 `protobuf:"varint,13,opt,name=up_to_date,json=upToDate,proto3" json:"up_to_date,omitempty"`
+	// The first machines that fail, then those with a warning; at most ten.
+	Failures      []*SlotFailure `protobuf:"bytes,14,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PoolStatus) Reset() {
 	*x = PoolStatus{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1962,7 @@ func (x *PoolStatus) String() string {
 func (*PoolStatus) ProtoMessage() {}
 
 func (x *PoolStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1975,7 @@ func (x *PoolStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolStatus.ProtoReflect.Descriptor instead.
 func (*PoolStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PoolStatus) GetReady() uint32 {
@@ -1767,11 +2020,85 @@ func (x *PoolStatus) GetBehind() uint32 {
 	return 0
 }
 
+func (x *PoolStatus) GetAvailable() uint32 {
+	if x != nil {
+		return x.Available
+	}
+	return 0
+}
+
+func (x *PoolStatus) GetUpToDate() uint32 {
+	if x != nil {
+		return x.UpToDate
+	}
+	return 0
+}
+
+func (x *PoolStatus) GetFailures() []*SlotFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// SlotFailure is a failure of the machine in a slot.
+type SlotFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slot          string                 `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	Failure       *Failure               `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotFailure) Reset() {
+	*x = SlotFailure{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotFailure) ProtoMessage() {}
+
+func (x *SlotFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotFailure.ProtoReflect.Descriptor instead.
+func (*SlotFailure) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SlotFailure) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *SlotFailure) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xc2\x03\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xc2\x03\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -1784,7 +2111,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\v2\x19.provisionr.v1.PoolStatusR\x06status\x126\n" +
 	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
 	"\x05fleet\x18\n" +
-	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\"\x92\x02\n" +
+	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\"\x80\x03\n" +
 	"\aRollout\x12\x18\n" +
 	"\asettled\x18\x01 \x01(\x04R\asettled\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\rR\amembers\x12\x16\n" +
@@ -1796,12 +2123,20 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06failed\x18\b \x01(\tR\x06failed\x12\x12\n" +
 	"\x04away\x18\t \x03(\rR\x04away\x12\x10\n" +
 	"\x03top\x18\n" +
-	" \x01(\rR\x03top\"\x94\x01\n" +
+	" \x01(\rR\x03top\x126\n" +
+	"\afailure\x18\v \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x124\n" +
+	"\x04wait\x18\f \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04wait\"\xcc\x01\n" +
+	"\vRolloutWait\x12+\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x17.provisionr.v1.WaitKindR\x04kind\x12\x12\n" +
+	"\x04slot\x18\x02 \x01(\tR\x04slot\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x94\x01\n" +
 	"\x0eInitialization\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
 	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
-	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xde\x01\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\x8d\x02\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -1810,7 +2145,13 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x04spec\x18\x03 \x01(\v2\x17.provisionr.v1.PoolSpecR\x04spec\x12*\n" +
 	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12-\n" +
 	"\x06caller\x18\x05 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12\x16\n" +
-	"\x06proven\x18\x06 \x01(\bR\x06proven\"\xb5\x16\n" +
+	"\x06proven\x18\x06 \x01(\bR\x06proven\x12-\n" +
+	"\x04undo\x18\a \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\"t\n" +
+	"\x04Undo\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04slot\x18\x03 \x01(\tR\x04slot\x120\n" +
+	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xb5\x16\n" +
 	"\bPoolSpec\x12\x1c\n" +
 	"\x04size\x18\x01 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12(\n" +
 	"\bmin_size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NH\x00R\aminSize\x88\x01\x01\x12\x1e\n" +
@@ -1945,7 +2286,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"unprovable\x122\n" +
 	"\bprofiles\x18\x02 \x03(\tB\x16\xbaH\x13\x92\x01\x10\x10\b\x18\x01\"\n" +
 	"r\bR\x06hadoopR\bprofiles\x121\n" +
-	"\rhadoop_config\x18\x03 \x01(\tB\f\xbaH\x05r\x03\x18\x80\b\xb0\xed\x18\x05R\fhadoopConfig\"\xa0\x01\n" +
+	"\rhadoop_config\x18\x03 \x01(\tB\f\xbaH\x05r\x03\x18\x80\b\xb0\xed\x18\x05R\fhadoopConfig\"\x94\x02\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
@@ -1954,7 +2295,22 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\aoutlook\x18\n" +
 	" \x03(\tR\aoutlook\x12\x16\n" +
-	"\x06behind\x18\v \x01(\rR\x06behindBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\x06behind\x18\v \x01(\rR\x06behind\x12\x1c\n" +
+	"\tavailable\x18\f \x01(\rR\tavailable\x12\x1c\n" +
+	"\n" +
+	"up_to_date\x18\r \x01(\rR\bupToDate\x126\n" +
+	"\bfailures\x18\x0e \x03(\v2\x1a.provisionr.v1.SlotFailureR\bfailures\"S\n" +
+	"\vSlotFailure\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\tR\x04slot\x120\n" +
+	"\afailure\x18\x02 \x01(\v2\x16.provisionr.v1.FailureR\afailure*\xab\x01\n" +
+	"\bWaitKind\x12\x19\n" +
+	"\x15WAIT_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fWAIT_KIND_WATCH\x10\x01\x12\x16\n" +
+	"\x12WAIT_KIND_APPROVAL\x10\x02\x12\x14\n" +
+	"\x10WAIT_KIND_CHECKS\x10\x03\x12\x14\n" +
+	"\x10WAIT_KIND_BUDGET\x10\x04\x12\x14\n" +
+	"\x10WAIT_KIND_WINDOW\x10\x05\x12\x15\n" +
+	"\x11WAIT_KIND_MACHINE\x10\x06BCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_pool_proto_rawDescOnce sync.Once
@@ -1968,107 +2324,122 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_pool_proto_rawDescData
 }
 
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_provisionr_v1_pool_proto_goTypes = []any{
-	(*Pool)(nil),                  // 0: provisionr.v1.Pool
-	(*Rollout)(nil),               // 1: provisionr.v1.Rollout
-	(*Initialization)(nil),        // 2: provisionr.v1.Initialization
-	(*Revision)(nil),              // 3: provisionr.v1.Revision
-	(*PoolSpec)(nil),              // 4: provisionr.v1.PoolSpec
-	(*PoolEndpoint)(nil),          // 5: provisionr.v1.PoolEndpoint
-	(*OperatingSystem)(nil),       // 6: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 7: provisionr.v1.Hardware
-	(*Disk)(nil),                  // 8: provisionr.v1.Disk
-	(*Image)(nil),                 // 9: provisionr.v1.Image
-	(*Placement)(nil),             // 10: provisionr.v1.Placement
-	(*Spot)(nil),                  // 11: provisionr.v1.Spot
-	(*Safety)(nil),                // 12: provisionr.v1.Safety
-	(*VerifyPolicy)(nil),          // 13: provisionr.v1.VerifyPolicy
-	(*PoolStatus)(nil),            // 14: provisionr.v1.PoolStatus
-	nil,                           // 15: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 16: provisionr.v1.PoolSpec.SysctlEntry
-	(*Metadata)(nil),              // 17: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 18: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*Caller)(nil),                // 20: provisionr.v1.Caller
-	(*Repository)(nil),            // 21: provisionr.v1.Repository
-	(*Package)(nil),               // 22: provisionr.v1.Package
-	(*File)(nil),                  // 23: provisionr.v1.File
-	(*UserAccount)(nil),           // 24: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 25: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 26: provisionr.v1.Firewall
-	(*Service)(nil),               // 27: provisionr.v1.Service
-	(*durationpb.Duration)(nil),   // 28: google.protobuf.Duration
-	(*Jobs)(nil),                  // 29: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 30: provisionr.v1.Scaling
-	(*Download)(nil),              // 31: provisionr.v1.Download
-	(*Group)(nil),                 // 32: provisionr.v1.Group
-	(*Ssh)(nil),                   // 33: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 34: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 35: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 36: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 37: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 38: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 39: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 40: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 41: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 42: provisionr.v1.Check
+	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
+	(*Pool)(nil),                  // 1: provisionr.v1.Pool
+	(*Rollout)(nil),               // 2: provisionr.v1.Rollout
+	(*RolloutWait)(nil),           // 3: provisionr.v1.RolloutWait
+	(*Initialization)(nil),        // 4: provisionr.v1.Initialization
+	(*Revision)(nil),              // 5: provisionr.v1.Revision
+	(*Undo)(nil),                  // 6: provisionr.v1.Undo
+	(*PoolSpec)(nil),              // 7: provisionr.v1.PoolSpec
+	(*PoolEndpoint)(nil),          // 8: provisionr.v1.PoolEndpoint
+	(*OperatingSystem)(nil),       // 9: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 10: provisionr.v1.Hardware
+	(*Disk)(nil),                  // 11: provisionr.v1.Disk
+	(*Image)(nil),                 // 12: provisionr.v1.Image
+	(*Placement)(nil),             // 13: provisionr.v1.Placement
+	(*Spot)(nil),                  // 14: provisionr.v1.Spot
+	(*Safety)(nil),                // 15: provisionr.v1.Safety
+	(*VerifyPolicy)(nil),          // 16: provisionr.v1.VerifyPolicy
+	(*PoolStatus)(nil),            // 17: provisionr.v1.PoolStatus
+	(*SlotFailure)(nil),           // 18: provisionr.v1.SlotFailure
+	nil,                           // 19: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 20: provisionr.v1.PoolSpec.SysctlEntry
+	(*Metadata)(nil),              // 21: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 22: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*Failure)(nil),               // 24: provisionr.v1.Failure
+	(*Caller)(nil),                // 25: provisionr.v1.Caller
+	(*Repository)(nil),            // 26: provisionr.v1.Repository
+	(*Package)(nil),               // 27: provisionr.v1.Package
+	(*File)(nil),                  // 28: provisionr.v1.File
+	(*UserAccount)(nil),           // 29: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 30: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 31: provisionr.v1.Firewall
+	(*Service)(nil),               // 32: provisionr.v1.Service
+	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
+	(*Jobs)(nil),                  // 34: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 35: provisionr.v1.Scaling
+	(*Download)(nil),              // 36: provisionr.v1.Download
+	(*Group)(nil),                 // 37: provisionr.v1.Group
+	(*Ssh)(nil),                   // 38: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 39: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 40: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 41: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 42: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 43: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 44: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 45: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 46: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 47: provisionr.v1.Check
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	17, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
-	4,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
-	2,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
-	14, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
-	1,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	18, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	19, // 6: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	19, // 7: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
-	4,  // 8: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	19, // 9: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	20, // 10: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	6,  // 11: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	7,  // 12: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	9,  // 13: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	10, // 14: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	21, // 15: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	22, // 16: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	23, // 17: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	24, // 18: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	25, // 19: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	26, // 20: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	27, // 21: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	15, // 22: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	11, // 23: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	28, // 24: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	28, // 25: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	29, // 26: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	30, // 27: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	12, // 28: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	13, // 29: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	31, // 30: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	32, // 31: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	33, // 32: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	16, // 33: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	34, // 34: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	35, // 35: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	36, // 36: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	37, // 37: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	38, // 38: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	39, // 39: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	40, // 40: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	5,  // 41: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	41, // 42: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	42, // 43: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	8,  // 44: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	8,  // 45: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	28, // 46: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	28, // 47: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	28, // 48: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	21, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	7,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
+	4,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
+	17, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
+	2,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
+	22, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	23, // 6: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	24, // 7: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	3,  // 8: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
+	0,  // 9: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
+	23, // 10: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	23, // 11: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	23, // 12: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	7,  // 13: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	23, // 14: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	25, // 15: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	6,  // 16: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
+	24, // 17: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	9,  // 18: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	10, // 19: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	12, // 20: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	13, // 21: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	26, // 22: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	27, // 23: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	28, // 24: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	29, // 25: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	30, // 26: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	31, // 27: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	32, // 28: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	19, // 29: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	14, // 30: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	33, // 31: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	33, // 32: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	34, // 33: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	35, // 34: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	15, // 35: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	16, // 36: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	36, // 37: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	37, // 38: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	38, // 39: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	20, // 40: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	39, // 41: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	40, // 42: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	41, // 43: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	42, // 44: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	43, // 45: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	44, // 46: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	45, // 47: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	8,  // 48: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	46, // 49: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	47, // 50: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	11, // 51: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	11, // 52: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	33, // 53: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	33, // 54: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	33, // 55: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	18, // 56: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	24, // 57: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -2077,26 +2448,28 @@ func file_provisionr_v1_pool_proto_init() {
 		return
 	}
 	file_provisionr_v1_assumptions_proto_init()
+	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_access_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
-	file_provisionr_v1_pool_proto_msgTypes[4].OneofWrappers = []any{}
-	file_provisionr_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[6].OneofWrappers = []any{}
 	file_provisionr_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   17,
+			NumEnums:      1,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_provisionr_v1_pool_proto_goTypes,
 		DependencyIndexes: file_provisionr_v1_pool_proto_depIdxs,
+		EnumInfos:         file_provisionr_v1_pool_proto_enumTypes,
 		MessageInfos:      file_provisionr_v1_pool_proto_msgTypes,
 	}.Build()
 	File_provisionr_v1_pool_proto = out.File

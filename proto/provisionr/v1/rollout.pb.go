@@ -32,9 +32,11 @@ type RolloutPolicy struct {
 	Waves []string `protobuf:"bytes,1,rep,name=waves,proto3" json:"waves,omitempty"`
 	// Stop each rollout after its first wave is proven, until someone runs `provisionr rollout resume`.
 	Pause bool `protobuf:"varint,2,opt,name=pause,proto3" json:"pause,omitempty"`
-	// How long a wave's machines must stay proven before the next wave starts. Default: 0s.
+	// How long a wave's machines must stay proven before the next wave starts. By default, only a first wave that started or
+	// restarted a service is watched, for 10s. A value below that shortens this watch, and 0s turns it off.
 	HealthyFor *durationpb.Duration `protobuf:"bytes,3,opt,name=healthy_for,json=healthyFor,proto3" json:"healthy_for,omitempty"`
-	// How long a machine has, from the start of its turn, to be proven again. Default: 600s.
+	// How long a machine has, from the start of its turn, to be proven again: for its services to start and its checks to pass. A
+	// failed unit or a crash loop halts the rollout sooner. Default: 600s.
 	Deadline *durationpb.Duration `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// What to do when a change fails on a machine: halt leaves the other machines unchanged and waits for an operator; undo returns
 	// all machines to the last proven spec. Default: halt.

@@ -25,6 +25,68 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// OutcomeState is the state of a GenerationOutcome.
+type OutcomeState int32
+
+const (
+	OutcomeState_OUTCOME_STATE_UNSPECIFIED OutcomeState = 0
+	// It is still being rolled out.
+	OutcomeState_OUTCOME_STATE_PENDING OutcomeState = 1
+	// It was proven on all machines.
+	OutcomeState_OUTCOME_STATE_PROVEN      OutcomeState = 2
+	OutcomeState_OUTCOME_STATE_HALTED      OutcomeState = 3
+	OutcomeState_OUTCOME_STATE_ROLLED_BACK OutcomeState = 4
+	// Another change replaced it before it was proven on all machines.
+	OutcomeState_OUTCOME_STATE_SUPERSEDED OutcomeState = 5
+)
+
+// Enum value maps for OutcomeState.
+var (
+	OutcomeState_name = map[int32]string{
+		0: "OUTCOME_STATE_UNSPECIFIED",
+		1: "OUTCOME_STATE_PENDING",
+		2: "OUTCOME_STATE_PROVEN",
+		3: "OUTCOME_STATE_HALTED",
+		4: "OUTCOME_STATE_ROLLED_BACK",
+		5: "OUTCOME_STATE_SUPERSEDED",
+	}
+	OutcomeState_value = map[string]int32{
+		"OUTCOME_STATE_UNSPECIFIED": 0,
+		"OUTCOME_STATE_PENDING":     1,
+		"OUTCOME_STATE_PROVEN":      2,
+		"OUTCOME_STATE_HALTED":      3,
+		"OUTCOME_STATE_ROLLED_BACK": 4,
+		"OUTCOME_STATE_SUPERSEDED":  5,
+	}
+)
+
+func (x OutcomeState) Enum() *OutcomeState {
+	p := new(OutcomeState)
+	*p = x
+	return p
+}
+
+func (x OutcomeState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OutcomeState) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_services_proto_enumTypes[0].Descriptor()
+}
+
+func (OutcomeState) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_services_proto_enumTypes[0]
+}
+
+func (x OutcomeState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OutcomeState.Descriptor instead.
+func (OutcomeState) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{0}
+}
+
 type PlanMachinesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The objects of a manifest. If empty, the current desired state is used.
@@ -413,7 +475,9 @@ type Change struct {
 	// time; or why no prediction is available.
 	Interrupts []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
 	// What the pool's lifetimes, jobs and automatic scaling will do later, one sentence each.
-	Outlook       []string `protobuf:"bytes,15,rep,name=outlook,proto3" json:"outlook,omitempty"`
+	Outlook []string `protobuf:"bytes,15,rep,name=outlook,proto3" json:"outlook,omitempty"`
+	// For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.
+	Generation    uint64 `protobuf:"varint,16,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +587,13 @@ func (x *Change) GetOutlook() []string {
 		return x.Outlook
 	}
 	return nil
+}
+
+func (x *Change) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // FieldChange is a change to one spec field, identified by its path in the manifest.
@@ -1803,9 +1874,11 @@ func (x *ListRolloutsResponse) GetNextPageToken() string {
 }
 
 type GetRolloutRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Consistency   Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Pool        string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Consistency Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// The generation whose outcome to report. Default: the current one.
+	Generation    uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1854,6 +1927,13 @@ func (x *GetRolloutRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+func (x *GetRolloutRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // RolloutStatus reports the progress of a pool's current generation and anything that blocks it.
 type RolloutStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1884,7 +1964,15 @@ type RolloutStatus struct {
 	// When the rollout was paused, halted or started waiting, if known.
 	StateSince *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=state_since,json=stateSince,proto3" json:"state_since,omitempty"`
 	// True if the rollout is waiting for approval through ResumeRollout.
-	Asks          bool `protobuf:"varint,16,opt,name=asks,proto3" json:"asks,omitempty"`
+	Asks bool `protobuf:"varint,16,opt,name=asks,proto3" json:"asks,omitempty"`
+	// What has become of the requested generation.
+	Outcome *GenerationOutcome `protobuf:"bytes,17,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Set if the current generation rolls the previous one back.
+	Undo *Undo `protobuf:"bytes,18,opt,name=undo,proto3" json:"undo,omitempty"`
+	// The failure that halts or holds the rollout, if any.
+	Failure *SlotFailure `protobuf:"bytes,19,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The number of machines that are ready, whichever generation they run.
+	Available     uint32 `protobuf:"varint,20,opt,name=available,proto3" json:"available,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2031,6 +2119,115 @@ func (x *RolloutStatus) GetAsks() bool {
 	return false
 }
 
+func (x *RolloutStatus) GetOutcome() *GenerationOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *RolloutStatus) GetUndo() *Undo {
+	if x != nil {
+		return x.Undo
+	}
+	return nil
+}
+
+func (x *RolloutStatus) GetFailure() *SlotFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *RolloutStatus) GetAvailable() uint32 {
+	if x != nil {
+		return x.Available
+	}
+	return 0
+}
+
+// GenerationOutcome is what has become of one generation. Later generations that change nothing on machines, such as a resize,
+// continue it.
+type GenerationOutcome struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Generation uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	State      OutcomeState           `protobuf:"varint,2,opt,name=state,proto3,enum=provisionr.v1.OutcomeState" json:"state,omitempty"`
+	// One sentence for people.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// The generation that rolled it back or superseded it.
+	EndedBy uint64 `protobuf:"varint,4,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
+	// The failure that halted it or rolled it back, if any.
+	Failure       *SlotFailure `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GenerationOutcome) Reset() {
+	*x = GenerationOutcome{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GenerationOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GenerationOutcome) ProtoMessage() {}
+
+func (x *GenerationOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GenerationOutcome.ProtoReflect.Descriptor instead.
+func (*GenerationOutcome) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *GenerationOutcome) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *GenerationOutcome) GetState() OutcomeState {
+	if x != nil {
+		return x.State
+	}
+	return OutcomeState_OUTCOME_STATE_UNSPECIFIED
+}
+
+func (x *GenerationOutcome) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *GenerationOutcome) GetEndedBy() uint64 {
+	if x != nil {
+		return x.EndedBy
+	}
+	return 0
+}
+
+func (x *GenerationOutcome) GetFailure() *SlotFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 // Remedy is a suggested CLI command.
 type Remedy struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -2043,7 +2240,7 @@ type Remedy struct {
 
 func (x *Remedy) Reset() {
 	*x = Remedy{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2252,7 @@ func (x *Remedy) String() string {
 func (*Remedy) ProtoMessage() {}
 
 func (x *Remedy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2265,7 @@ func (x *Remedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy.ProtoReflect.Descriptor instead.
 func (*Remedy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Remedy) GetCommand() string {
@@ -2099,16 +2296,18 @@ type RolloutMachine struct {
 	// an earlier generation) or failing.
 	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	// What the machine is doing or waiting for, or why it is failing.
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
-	Deadline      *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Reason   string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Since    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Why it fails or, while it still has time, why it is not proven yet.
+	Failure       *Failure `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RolloutMachine) Reset() {
 	*x = RolloutMachine{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2319,7 @@ func (x *RolloutMachine) String() string {
 func (*RolloutMachine) ProtoMessage() {}
 
 func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2332,7 @@ func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutMachine.ProtoReflect.Descriptor instead.
 func (*RolloutMachine) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RolloutMachine) GetMachine() string {
@@ -2192,6 +2391,13 @@ func (x *RolloutMachine) GetDeadline() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *RolloutMachine) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 type PauseRolloutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If empty, all pools are paused.
@@ -2204,7 +2410,7 @@ type PauseRolloutRequest struct {
 
 func (x *PauseRolloutRequest) Reset() {
 	*x = PauseRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2422,7 @@ func (x *PauseRolloutRequest) String() string {
 func (*PauseRolloutRequest) ProtoMessage() {}
 
 func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2435,7 @@ func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRolloutRequest.ProtoReflect.Descriptor instead.
 func (*PauseRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PauseRolloutRequest) GetPool() string {
@@ -2269,7 +2475,7 @@ type ResumeRolloutRequest struct {
 
 func (x *ResumeRolloutRequest) Reset() {
 	*x = ResumeRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2487,7 @@ func (x *ResumeRolloutRequest) String() string {
 func (*ResumeRolloutRequest) ProtoMessage() {}
 
 func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2500,7 @@ func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRolloutRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ResumeRolloutRequest) GetPool() string {
@@ -2336,7 +2542,7 @@ type AbortRolloutRequest struct {
 
 func (x *AbortRolloutRequest) Reset() {
 	*x = AbortRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2554,7 @@ func (x *AbortRolloutRequest) String() string {
 func (*AbortRolloutRequest) ProtoMessage() {}
 
 func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2567,7 @@ func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRolloutRequest.ProtoReflect.Descriptor instead.
 func (*AbortRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AbortRolloutRequest) GetPool() string {
@@ -2398,7 +2604,7 @@ type SteerRolloutResponse struct {
 
 func (x *SteerRolloutResponse) Reset() {
 	*x = SteerRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2616,7 @@ func (x *SteerRolloutResponse) String() string {
 func (*SteerRolloutResponse) ProtoMessage() {}
 
 func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2629,7 @@ func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRolloutResponse.ProtoReflect.Descriptor instead.
 func (*SteerRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SteerRolloutResponse) GetChanged() bool {
@@ -2463,7 +2669,7 @@ type UndoRolloutRequest struct {
 
 func (x *UndoRolloutRequest) Reset() {
 	*x = UndoRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2681,7 @@ func (x *UndoRolloutRequest) String() string {
 func (*UndoRolloutRequest) ProtoMessage() {}
 
 func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2694,7 @@ func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutRequest.ProtoReflect.Descriptor instead.
 func (*UndoRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UndoRolloutRequest) GetPool() string {
@@ -2540,7 +2746,7 @@ type UndoRolloutResponse struct {
 
 func (x *UndoRolloutResponse) Reset() {
 	*x = UndoRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +2758,7 @@ func (x *UndoRolloutResponse) String() string {
 func (*UndoRolloutResponse) ProtoMessage() {}
 
 func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +2771,7 @@ func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutResponse.ProtoReflect.Descriptor instead.
 func (*UndoRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UndoRolloutResponse) GetTo() uint64 {
@@ -2606,7 +2812,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2824,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2837,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListRevisionsRequest) GetPool() string {
@@ -2658,7 +2864,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2876,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2889,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -2720,7 +2926,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2938,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2951,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RevisionInfo) GetGeneration() uint64 {
@@ -2811,7 +3017,7 @@ type DiffRevisionsRequest struct {
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +3029,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +3042,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DiffRevisionsRequest) GetPool() string {
@@ -2879,7 +3085,7 @@ type DiffRevisionsResponse struct {
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3097,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3110,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -2947,7 +3153,7 @@ type UpgradeAgentsRequest struct {
 
 func (x *UpgradeAgentsRequest) Reset() {
 	*x = UpgradeAgentsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3165,7 @@ func (x *UpgradeAgentsRequest) String() string {
 func (*UpgradeAgentsRequest) ProtoMessage() {}
 
 func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3178,7 @@ func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpgradeAgentsRequest) GetSelector() string {
@@ -3004,7 +3210,7 @@ type UpgradeAgentsResponse struct {
 
 func (x *UpgradeAgentsResponse) Reset() {
 	*x = UpgradeAgentsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3222,7 @@ func (x *UpgradeAgentsResponse) String() string {
 func (*UpgradeAgentsResponse) ProtoMessage() {}
 
 func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3235,7 @@ func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UpgradeAgentsResponse) GetMachine() string {
@@ -3071,7 +3277,7 @@ type RebootMachineRequest struct {
 
 func (x *RebootMachineRequest) Reset() {
 	*x = RebootMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3289,7 @@ func (x *RebootMachineRequest) String() string {
 func (*RebootMachineRequest) ProtoMessage() {}
 
 func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3302,7 @@ func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootMachineRequest.ProtoReflect.Descriptor instead.
 func (*RebootMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RebootMachineRequest) GetName() string {
@@ -3133,7 +3339,7 @@ type ReplaceMachineRequest struct {
 
 func (x *ReplaceMachineRequest) Reset() {
 	*x = ReplaceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3145,7 +3351,7 @@ func (x *ReplaceMachineRequest) String() string {
 func (*ReplaceMachineRequest) ProtoMessage() {}
 
 func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3158,7 +3364,7 @@ func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachineRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReplaceMachineRequest) GetName() string {
@@ -3201,7 +3407,7 @@ type RemoveMachineRequest struct {
 
 func (x *RemoveMachineRequest) Reset() {
 	*x = RemoveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3419,7 @@ func (x *RemoveMachineRequest) String() string {
 func (*RemoveMachineRequest) ProtoMessage() {}
 
 func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3432,7 @@ func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveMachineRequest) GetName() string {
@@ -3264,7 +3470,7 @@ type RemoveMachineResponse struct {
 
 func (x *RemoveMachineResponse) Reset() {
 	*x = RemoveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3276,7 +3482,7 @@ func (x *RemoveMachineResponse) String() string {
 func (*RemoveMachineResponse) ProtoMessage() {}
 
 func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3289,7 +3495,7 @@ func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveMachineResponse) GetLosses() []string {
@@ -3333,7 +3539,7 @@ type AdoptMachineRequest struct {
 
 func (x *AdoptMachineRequest) Reset() {
 	*x = AdoptMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3551,7 @@ func (x *AdoptMachineRequest) String() string {
 func (*AdoptMachineRequest) ProtoMessage() {}
 
 func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3564,7 @@ func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineRequest.ProtoReflect.Descriptor instead.
 func (*AdoptMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdoptMachineRequest) GetName() string {
@@ -3393,7 +3599,7 @@ type AdoptMachineResponse struct {
 
 func (x *AdoptMachineResponse) Reset() {
 	*x = AdoptMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3611,7 @@ func (x *AdoptMachineResponse) String() string {
 func (*AdoptMachineResponse) ProtoMessage() {}
 
 func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3624,7 @@ func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineResponse.ProtoReflect.Descriptor instead.
 func (*AdoptMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AdoptMachineResponse) GetCommand() string {
@@ -3460,7 +3666,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3678,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3691,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -3570,7 +3776,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3788,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3801,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -3629,7 +3835,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +3847,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +3860,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -3681,7 +3887,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3899,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3912,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -3737,7 +3943,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3749,7 +3955,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3762,7 +3968,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -3817,7 +4023,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +4035,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +4048,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -3875,7 +4081,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +4093,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +4106,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -3948,7 +4154,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3960,7 +4166,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3973,7 +4179,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -4075,7 +4281,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4293,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4306,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -4165,7 +4371,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4177,7 +4383,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4190,7 +4396,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -4247,7 +4453,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4465,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4478,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -4298,7 +4504,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4516,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4529,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -4342,7 +4548,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4560,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4573,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -4388,7 +4594,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4606,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4619,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -4440,7 +4646,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4452,7 +4658,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4465,7 +4671,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -4501,7 +4707,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4719,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4732,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -4588,7 +4794,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4600,7 +4806,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4613,7 +4819,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -4641,7 +4847,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4653,7 +4859,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4666,7 +4872,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -4699,7 +4905,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +4917,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +4930,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -4744,7 +4950,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4756,7 +4962,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4769,7 +4975,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -4798,7 +5004,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +5016,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +5029,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -4860,7 +5066,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +5078,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +5091,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -4930,7 +5136,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5148,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5161,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -5026,7 +5232,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5244,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5257,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -5108,7 +5314,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5120,7 +5326,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5133,7 +5339,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -5169,7 +5375,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5181,7 +5387,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5194,7 +5400,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -5230,7 +5436,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5448,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5461,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -5290,7 +5496,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5508,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5521,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -5349,7 +5555,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5361,7 +5567,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5374,7 +5580,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -5403,7 +5609,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5415,7 +5621,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5428,7 +5634,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -5465,7 +5671,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5683,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5696,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -5533,7 +5739,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5545,7 +5751,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5558,7 +5764,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5615,7 +5821,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5627,7 +5833,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5640,7 +5846,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5678,7 +5884,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +5896,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +5909,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Record) GetName() string {
@@ -5753,7 +5959,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5765,7 +5971,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5778,7 +5984,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -5822,7 +6028,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5834,7 +6040,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5847,7 +6053,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -5911,7 +6117,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5923,7 +6129,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5936,7 +6142,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -5969,7 +6175,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5981,7 +6187,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5994,7 +6200,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -6014,7 +6220,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6026,7 +6232,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6039,7 +6245,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -6066,7 +6272,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6284,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6297,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -6141,7 +6347,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6153,7 +6359,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6166,7 +6372,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -6203,7 +6409,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6215,7 +6421,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6228,7 +6434,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -6263,7 +6469,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6275,7 +6481,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6288,7 +6494,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -6322,7 +6528,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6334,7 +6540,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6347,7 +6553,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -6383,7 +6589,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +6601,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +6614,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -6465,7 +6671,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +6683,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6490,7 +6696,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -6529,7 +6735,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6541,7 +6747,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6554,7 +6760,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -6595,7 +6801,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6607,7 +6813,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6620,7 +6826,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -6651,7 +6857,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6663,7 +6869,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6676,7 +6882,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -6720,7 +6926,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6732,7 +6938,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6745,7 +6951,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -6792,7 +6998,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6804,7 +7010,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6817,7 +7023,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -6888,7 +7094,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6900,7 +7106,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6913,7 +7119,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -6951,7 +7157,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6963,7 +7169,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6976,7 +7182,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -7016,7 +7222,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7028,7 +7234,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7041,7 +7247,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -7062,7 +7268,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7074,7 +7280,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7087,7 +7293,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -7125,7 +7331,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7137,7 +7343,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7150,7 +7356,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -7201,7 +7407,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7213,7 +7419,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7226,7 +7432,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -7280,7 +7486,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7292,7 +7498,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7305,7 +7511,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -7376,7 +7582,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7594,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7607,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -7445,7 +7651,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +7663,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +7676,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -7530,7 +7736,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7542,7 +7748,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7555,7 +7761,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -7645,7 +7851,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7657,7 +7863,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7670,7 +7876,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Removed) GetKind() string {
@@ -7704,7 +7910,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7716,7 +7922,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7729,7 +7935,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -7748,7 +7954,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +7966,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +7979,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -7793,7 +7999,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7805,7 +8011,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7818,7 +8024,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -7838,7 +8044,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7850,7 +8056,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7863,7 +8069,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -7895,7 +8101,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7907,7 +8113,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7920,7 +8126,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -7981,7 +8187,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7993,7 +8199,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8006,7 +8212,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -8025,7 +8231,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8037,7 +8243,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8050,7 +8256,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -8078,7 +8284,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8090,7 +8296,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8103,7 +8309,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -8176,7 +8382,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8188,7 +8394,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8201,7 +8407,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -8256,7 +8462,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8268,7 +8474,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8281,7 +8487,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8301,7 +8507,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8313,7 +8519,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8326,7 +8532,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -8348,7 +8554,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8360,7 +8566,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8373,7 +8579,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -8400,7 +8606,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8412,7 +8618,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8425,7 +8631,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -8443,7 +8649,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8455,7 +8661,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8468,7 +8674,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 type ListMembersResponse struct {
@@ -8480,7 +8686,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8492,7 +8698,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8505,7 +8711,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -8523,7 +8729,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8535,7 +8741,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8548,7 +8754,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 type CreateJoinTokenResponse struct {
@@ -8561,7 +8767,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8573,7 +8779,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8586,7 +8792,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -8615,7 +8821,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +8833,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +8846,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -8665,7 +8871,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8677,7 +8883,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8690,7 +8896,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 type SnapshotChunk struct {
@@ -8702,7 +8908,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8714,7 +8920,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8727,7 +8933,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -8745,7 +8951,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8757,7 +8963,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8770,7 +8976,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 type GetSessionResponse struct {
@@ -8790,7 +8996,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8802,7 +9008,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8815,7 +9021,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -8861,7 +9067,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8873,7 +9079,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8886,7 +9092,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 type RevokeCertificateRequest struct {
@@ -8900,7 +9106,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8912,7 +9118,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8925,7 +9131,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -8954,7 +9160,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8966,7 +9172,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8979,7 +9185,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -9008,7 +9214,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9020,7 +9226,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9033,7 +9239,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -9065,7 +9271,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9077,7 +9283,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9090,7 +9296,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -9104,7 +9310,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9116,7 +9322,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9129,7 +9335,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -9164,7 +9370,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9176,7 +9382,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9189,7 +9395,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -9238,7 +9444,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9250,7 +9456,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9263,7 +9469,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -9290,7 +9496,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9302,7 +9508,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9315,7 +9521,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -9345,7 +9551,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9357,7 +9563,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9370,7 +9576,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -9404,7 +9610,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9416,7 +9622,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9429,7 +9635,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -9455,7 +9661,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9467,7 +9673,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9480,7 +9686,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -9522,7 +9728,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9534,7 +9740,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9547,7 +9753,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -9582,7 +9788,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9594,7 +9800,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9607,7 +9813,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -9655,7 +9861,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9667,7 +9873,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9680,7 +9886,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -9708,7 +9914,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9720,7 +9926,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9733,7 +9939,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -9754,7 +9960,7 @@ var File_provisionr_v1_services_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
-	"\x1cprovisionr/v1/services.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\x9a\x01\n" +
+	"\x1cprovisionr/v1/services.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\x9a\x01\n" +
 	"\x13PlanMachinesRequest\x12:\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\aobjects\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x123\n" +
@@ -9779,7 +9985,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\"q\n" +
 	"\fPlanResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xba\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xda\x02\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -9794,7 +10000,10 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"interrupts\x18\n" +
 	" \x03(\tR\n" +
 	"interrupts\x12\x18\n" +
-	"\aoutlook\x18\x0f \x03(\tR\aoutlook\"O\n" +
+	"\aoutlook\x18\x0f \x03(\tR\aoutlook\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x10 \x01(\x04R\n" +
+	"generation\"O\n" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
@@ -9888,10 +10097,13 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\brollouts\x18\x01 \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
-	"\x10_next_page_token\"e\n" +
+	"\x10_next_page_token\"\x85\x01\n" +
 	"\x11GetRolloutRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
-	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\xb1\x04\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\"\xea\x05\n" +
 	"\rRolloutStatus\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -9912,10 +10124,22 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aversion\x18\x0e \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12;\n" +
 	"\vstate_since\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"stateSince\x12\x12\n" +
-	"\x04asks\x18\x10 \x01(\bR\x04asks\":\n" +
+	"\x04asks\x18\x10 \x01(\bR\x04asks\x12:\n" +
+	"\aoutcome\x18\x11 \x01(\v2 .provisionr.v1.GenerationOutcomeR\aoutcome\x12'\n" +
+	"\x04undo\x18\x12 \x01(\v2\x13.provisionr.v1.UndoR\x04undo\x124\n" +
+	"\afailure\x18\x13 \x01(\v2\x1a.provisionr.v1.SlotFailureR\afailure\x12\x1c\n" +
+	"\tavailable\x18\x14 \x01(\rR\tavailable\"\xd1\x01\n" +
+	"\x11GenerationOutcome\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\x04R\n" +
+	"generation\x121\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1b.provisionr.v1.OutcomeStateR\x05state\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x19\n" +
+	"\bended_by\x18\x04 \x01(\x04R\aendedBy\x124\n" +
+	"\afailure\x18\x05 \x01(\v2\x1a.provisionr.v1.SlotFailureR\afailure\":\n" +
 	"\x06Remedy\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x16\n" +
-	"\x06effect\x18\x02 \x01(\tR\x06effect\"\x82\x02\n" +
+	"\x06effect\x18\x02 \x01(\tR\x06effect\"\xb4\x02\n" +
 	"\x0eRolloutMachine\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
@@ -9924,7 +10148,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x05state\x18\x05 \x01(\tR\x05state\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"j\n" +
+	"\bdeadline\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x120\n" +
+	"\afailure\x18\t \x01(\v2\x16.provisionr.v1.FailureR\afailure\"j\n" +
 	"\x13PauseRolloutRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12 \n" +
 	"\x06reason\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\x06reason\x12\x1d\n" +
@@ -10491,7 +10716,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"request_id\x18\x0f \x01(\tR\trequestId\"Y\n" +
 	"\x13CreateTokenResponse\x12*\n" +
 	"\x05token\x18\x01 \x01(\v2\x14.provisionr.v1.TokenR\x05token\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret2\xc4\x02\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret*\xb9\x01\n" +
+	"\fOutcomeState\x12\x1d\n" +
+	"\x19OUTCOME_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15OUTCOME_STATE_PENDING\x10\x01\x12\x18\n" +
+	"\x14OUTCOME_STATE_PROVEN\x10\x02\x12\x18\n" +
+	"\x14OUTCOME_STATE_HALTED\x10\x03\x12\x1d\n" +
+	"\x19OUTCOME_STATE_ROLLED_BACK\x10\x04\x12\x1c\n" +
+	"\x18OUTCOME_STATE_SUPERSEDED\x10\x052\xc4\x02\n" +
 	"\x0fManifestService\x12X\n" +
 	"\x04Plan\x12\x1a.provisionr.v1.PlanRequest\x1a\x1b.provisionr.v1.PlanResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r:\x01*\"\b/v1/plan\x12\\\n" +
 	"\x05Apply\x12\x1b.provisionr.v1.ApplyRequest\x1a\x1c.provisionr.v1.ApplyResponse\"\x18\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x0e:\x01*\"\t/v1/apply\x12y\n" +
@@ -10626,513 +10858,525 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_services_proto_rawDescData
 }
 
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 151)
+var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_provisionr_v1_services_proto_goTypes = []any{
-	(*PlanMachinesRequest)(nil),        // 0: provisionr.v1.PlanMachinesRequest
-	(*PlanMachinesResponse)(nil),       // 1: provisionr.v1.PlanMachinesResponse
-	(*MachinePlan)(nil),                // 2: provisionr.v1.MachinePlan
-	(*ResourcePlan)(nil),               // 3: provisionr.v1.ResourcePlan
-	(*PlanRequest)(nil),                // 4: provisionr.v1.PlanRequest
-	(*PlanResponse)(nil),               // 5: provisionr.v1.PlanResponse
-	(*Change)(nil),                     // 6: provisionr.v1.Change
-	(*FieldChange)(nil),                // 7: provisionr.v1.FieldChange
-	(*ApplyRequest)(nil),               // 8: provisionr.v1.ApplyRequest
-	(*ApplyResponse)(nil),              // 9: provisionr.v1.ApplyResponse
-	(*MeasureClocksRequest)(nil),       // 10: provisionr.v1.MeasureClocksRequest
-	(*MeasureClocksResponse)(nil),      // 11: provisionr.v1.MeasureClocksResponse
-	(*ClockOffset)(nil),                // 12: provisionr.v1.ClockOffset
-	(*ListReachRequest)(nil),           // 13: provisionr.v1.ListReachRequest
-	(*ListReachResponse)(nil),          // 14: provisionr.v1.ListReachResponse
-	(*Reach)(nil),                      // 15: provisionr.v1.Reach
-	(*ListPoolsRequest)(nil),           // 16: provisionr.v1.ListPoolsRequest
-	(*ListPoolsResponse)(nil),          // 17: provisionr.v1.ListPoolsResponse
-	(*GetPoolRequest)(nil),             // 18: provisionr.v1.GetPoolRequest
-	(*DeletePoolRequest)(nil),          // 19: provisionr.v1.DeletePoolRequest
-	(*ScalePoolRequest)(nil),           // 20: provisionr.v1.ScalePoolRequest
-	(*WriteResponse)(nil),              // 21: provisionr.v1.WriteResponse
-	(*ListProofsRequest)(nil),          // 22: provisionr.v1.ListProofsRequest
-	(*VerifyPoolRequest)(nil),          // 23: provisionr.v1.VerifyPoolRequest
-	(*ListProofsResponse)(nil),         // 24: provisionr.v1.ListProofsResponse
-	(*ListRolloutsRequest)(nil),        // 25: provisionr.v1.ListRolloutsRequest
-	(*ListRolloutsResponse)(nil),       // 26: provisionr.v1.ListRolloutsResponse
-	(*GetRolloutRequest)(nil),          // 27: provisionr.v1.GetRolloutRequest
-	(*RolloutStatus)(nil),              // 28: provisionr.v1.RolloutStatus
-	(*Remedy)(nil),                     // 29: provisionr.v1.Remedy
-	(*RolloutMachine)(nil),             // 30: provisionr.v1.RolloutMachine
-	(*PauseRolloutRequest)(nil),        // 31: provisionr.v1.PauseRolloutRequest
-	(*ResumeRolloutRequest)(nil),       // 32: provisionr.v1.ResumeRolloutRequest
-	(*AbortRolloutRequest)(nil),        // 33: provisionr.v1.AbortRolloutRequest
-	(*SteerRolloutResponse)(nil),       // 34: provisionr.v1.SteerRolloutResponse
-	(*UndoRolloutRequest)(nil),         // 35: provisionr.v1.UndoRolloutRequest
-	(*UndoRolloutResponse)(nil),        // 36: provisionr.v1.UndoRolloutResponse
-	(*ListRevisionsRequest)(nil),       // 37: provisionr.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 38: provisionr.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 39: provisionr.v1.RevisionInfo
-	(*DiffRevisionsRequest)(nil),       // 40: provisionr.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil),      // 41: provisionr.v1.DiffRevisionsResponse
-	(*UpgradeAgentsRequest)(nil),       // 42: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 43: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 44: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 45: provisionr.v1.ReplaceMachineRequest
-	(*RemoveMachineRequest)(nil),       // 46: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 47: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 48: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 49: provisionr.v1.AdoptMachineResponse
-	(*ListMachinesRequest)(nil),        // 50: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 51: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 52: provisionr.v1.GetMachineRequest
-	(*ListResourcesResponse)(nil),      // 53: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 54: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 55: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 56: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 57: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 58: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 59: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 60: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 61: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 62: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 63: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 64: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 65: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 66: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 67: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 68: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 69: provisionr.v1.AuditProviderResponse
-	(*LoseProviderRequest)(nil),        // 70: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 71: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 72: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 73: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 74: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 75: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 76: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 77: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 78: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 79: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 80: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 81: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 82: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 83: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 84: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 85: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 86: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 87: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 88: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 89: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 90: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 91: provisionr.v1.SecretInfo
-	(*PutSecretRequest)(nil),           // 92: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 93: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 94: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 95: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 96: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 97: provisionr.v1.DeleteWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 98: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 99: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 100: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 101: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 102: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowFilesRequest)(nil),    // 103: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 104: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 105: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 106: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 107: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 108: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 109: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 110: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 111: provisionr.v1.Removed
-	(*ExportAuditTrailRequest)(nil),    // 112: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 113: provisionr.v1.AuditChunk
-	(*SetLogLevelRequest)(nil),         // 114: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 115: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 116: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 117: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 118: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 119: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 120: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 121: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 122: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 123: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 124: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 125: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 126: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 127: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 128: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 129: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 130: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 131: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 132: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 133: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 134: provisionr.v1.EndSessionRequest
-	(*RevokeCertificateRequest)(nil),   // 135: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 136: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 137: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 138: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 139: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 140: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 141: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 142: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 143: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 144: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 145: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 146: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 147: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 148: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 149: provisionr.v1.CreateTokenResponse
-	nil,                                // 150: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 151: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 152: google.protobuf.Duration
-	(*Version)(nil),                    // 153: provisionr.v1.Version
-	(*Machine)(nil),                    // 154: provisionr.v1.Machine
-	(Consistency)(0),                   // 155: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 156: provisionr.v1.Pool
-	(*Proof)(nil),                      // 157: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 158: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 159: provisionr.v1.Caller
-	(Phase)(0),                         // 160: provisionr.v1.Phase
-	(*Zone)(nil),                       // 161: provisionr.v1.Zone
-	(*Network)(nil),                    // 162: provisionr.v1.Network
-	(*Provider)(nil),                   // 163: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 164: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 165: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 166: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 167: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 168: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 169: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 170: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 171: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 172: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 173: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 174: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 175: provisionr.v1.Grant
-	(*User)(nil),                       // 176: provisionr.v1.User
-	(*Token)(nil),                      // 177: provisionr.v1.Token
-	(Role)(0),                          // 178: provisionr.v1.Role
+	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
+	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
+	(*PlanMachinesResponse)(nil),       // 2: provisionr.v1.PlanMachinesResponse
+	(*MachinePlan)(nil),                // 3: provisionr.v1.MachinePlan
+	(*ResourcePlan)(nil),               // 4: provisionr.v1.ResourcePlan
+	(*PlanRequest)(nil),                // 5: provisionr.v1.PlanRequest
+	(*PlanResponse)(nil),               // 6: provisionr.v1.PlanResponse
+	(*Change)(nil),                     // 7: provisionr.v1.Change
+	(*FieldChange)(nil),                // 8: provisionr.v1.FieldChange
+	(*ApplyRequest)(nil),               // 9: provisionr.v1.ApplyRequest
+	(*ApplyResponse)(nil),              // 10: provisionr.v1.ApplyResponse
+	(*MeasureClocksRequest)(nil),       // 11: provisionr.v1.MeasureClocksRequest
+	(*MeasureClocksResponse)(nil),      // 12: provisionr.v1.MeasureClocksResponse
+	(*ClockOffset)(nil),                // 13: provisionr.v1.ClockOffset
+	(*ListReachRequest)(nil),           // 14: provisionr.v1.ListReachRequest
+	(*ListReachResponse)(nil),          // 15: provisionr.v1.ListReachResponse
+	(*Reach)(nil),                      // 16: provisionr.v1.Reach
+	(*ListPoolsRequest)(nil),           // 17: provisionr.v1.ListPoolsRequest
+	(*ListPoolsResponse)(nil),          // 18: provisionr.v1.ListPoolsResponse
+	(*GetPoolRequest)(nil),             // 19: provisionr.v1.GetPoolRequest
+	(*DeletePoolRequest)(nil),          // 20: provisionr.v1.DeletePoolRequest
+	(*ScalePoolRequest)(nil),           // 21: provisionr.v1.ScalePoolRequest
+	(*WriteResponse)(nil),              // 22: provisionr.v1.WriteResponse
+	(*ListProofsRequest)(nil),          // 23: provisionr.v1.ListProofsRequest
+	(*VerifyPoolRequest)(nil),          // 24: provisionr.v1.VerifyPoolRequest
+	(*ListProofsResponse)(nil),         // 25: provisionr.v1.ListProofsResponse
+	(*ListRolloutsRequest)(nil),        // 26: provisionr.v1.ListRolloutsRequest
+	(*ListRolloutsResponse)(nil),       // 27: provisionr.v1.ListRolloutsResponse
+	(*GetRolloutRequest)(nil),          // 28: provisionr.v1.GetRolloutRequest
+	(*RolloutStatus)(nil),              // 29: provisionr.v1.RolloutStatus
+	(*GenerationOutcome)(nil),          // 30: provisionr.v1.GenerationOutcome
+	(*Remedy)(nil),                     // 31: provisionr.v1.Remedy
+	(*RolloutMachine)(nil),             // 32: provisionr.v1.RolloutMachine
+	(*PauseRolloutRequest)(nil),        // 33: provisionr.v1.PauseRolloutRequest
+	(*ResumeRolloutRequest)(nil),       // 34: provisionr.v1.ResumeRolloutRequest
+	(*AbortRolloutRequest)(nil),        // 35: provisionr.v1.AbortRolloutRequest
+	(*SteerRolloutResponse)(nil),       // 36: provisionr.v1.SteerRolloutResponse
+	(*UndoRolloutRequest)(nil),         // 37: provisionr.v1.UndoRolloutRequest
+	(*UndoRolloutResponse)(nil),        // 38: provisionr.v1.UndoRolloutResponse
+	(*ListRevisionsRequest)(nil),       // 39: provisionr.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 40: provisionr.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 41: provisionr.v1.RevisionInfo
+	(*DiffRevisionsRequest)(nil),       // 42: provisionr.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil),      // 43: provisionr.v1.DiffRevisionsResponse
+	(*UpgradeAgentsRequest)(nil),       // 44: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),      // 45: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),       // 46: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),      // 47: provisionr.v1.ReplaceMachineRequest
+	(*RemoveMachineRequest)(nil),       // 48: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),      // 49: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),        // 50: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),       // 51: provisionr.v1.AdoptMachineResponse
+	(*ListMachinesRequest)(nil),        // 52: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 53: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 54: provisionr.v1.GetMachineRequest
+	(*ListResourcesResponse)(nil),      // 55: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 56: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 57: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 58: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 59: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 60: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 61: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 62: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 63: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 64: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 65: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 66: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 67: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 68: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 69: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 70: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 71: provisionr.v1.AuditProviderResponse
+	(*LoseProviderRequest)(nil),        // 72: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 73: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 74: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 75: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 76: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 77: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 78: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 79: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 80: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 81: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 82: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 83: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 84: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 85: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 86: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 87: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 88: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 89: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 90: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 91: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 92: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 93: provisionr.v1.SecretInfo
+	(*PutSecretRequest)(nil),           // 94: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 95: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 96: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 97: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 98: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 99: provisionr.v1.DeleteWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 100: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 101: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 102: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 103: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 104: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowFilesRequest)(nil),    // 105: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 106: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 107: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 108: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 109: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 110: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 111: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 112: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 113: provisionr.v1.Removed
+	(*ExportAuditTrailRequest)(nil),    // 114: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 115: provisionr.v1.AuditChunk
+	(*SetLogLevelRequest)(nil),         // 116: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 117: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 118: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 119: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 120: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 121: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 122: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 123: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 124: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 125: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 126: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 127: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 128: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 129: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 130: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 131: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 132: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 133: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 134: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 135: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 136: provisionr.v1.EndSessionRequest
+	(*RevokeCertificateRequest)(nil),   // 137: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 138: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 139: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 140: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 141: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 142: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 143: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 144: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 145: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 146: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 147: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 148: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 149: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 150: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 151: provisionr.v1.CreateTokenResponse
+	nil,                                // 152: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 153: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 154: google.protobuf.Duration
+	(*Version)(nil),                    // 155: provisionr.v1.Version
+	(*Machine)(nil),                    // 156: provisionr.v1.Machine
+	(Consistency)(0),                   // 157: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 158: provisionr.v1.Pool
+	(*Proof)(nil),                      // 159: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 160: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 161: provisionr.v1.Caller
+	(*Undo)(nil),                       // 162: provisionr.v1.Undo
+	(*SlotFailure)(nil),                // 163: provisionr.v1.SlotFailure
+	(*Failure)(nil),                    // 164: provisionr.v1.Failure
+	(Phase)(0),                         // 165: provisionr.v1.Phase
+	(*Zone)(nil),                       // 166: provisionr.v1.Zone
+	(*Network)(nil),                    // 167: provisionr.v1.Network
+	(*Provider)(nil),                   // 168: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 169: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 170: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 171: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 172: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 173: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 174: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 175: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 176: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 177: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 178: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 179: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 180: provisionr.v1.Grant
+	(*User)(nil),                       // 181: provisionr.v1.User
+	(*Token)(nil),                      // 182: provisionr.v1.Token
+	(Role)(0),                          // 183: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	151, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	152, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
-	2,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	153, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
-	3,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	151, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
-	6,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	153, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	7,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	151, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	152, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	6,   // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	153, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	154, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
-	12,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	152, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	152, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	155, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
-	15,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	153, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	155, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	152, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	156, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	153, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	155, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	152, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	153, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	155, // 27: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	152, // 28: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	157, // 29: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	154, // 30: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	153, // 31: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	155, // 32: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	28,  // 33: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	153, // 34: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	155, // 35: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	158, // 36: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	159, // 37: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	29,  // 38: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	30,  // 39: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	153, // 40: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	158, // 41: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	158, // 42: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	158, // 43: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	153, // 44: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	6,   // 45: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	153, // 46: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	155, // 47: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	39,  // 48: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	153, // 49: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	158, // 50: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	159, // 51: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	155, // 52: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	7,   // 53: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	153, // 54: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	152, // 55: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	153, // 56: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	154, // 57: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	155, // 58: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	152, // 59: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	154, // 60: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	153, // 61: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	155, // 62: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	54,  // 63: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	158, // 64: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	152, // 65: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	59,  // 66: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	29,  // 67: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	153, // 68: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	158, // 69: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	155, // 70: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	65,  // 71: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	153, // 72: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	158, // 73: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	72,  // 74: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	153, // 75: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	153, // 76: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	160, // 77: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	155, // 78: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	161, // 79: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	153, // 80: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	162, // 81: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	153, // 82: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	163, // 83: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	153, // 84: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	155, // 85: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	164, // 86: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	155, // 87: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	83,  // 88: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	153, // 89: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	165, // 90: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	153, // 91: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	155, // 92: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 93: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	153, // 94: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	155, // 95: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	91,  // 96: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	153, // 97: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	167, // 98: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	155, // 99: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	96,  // 100: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	153, // 101: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	168, // 102: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	158, // 103: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	150, // 104: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	169, // 105: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	155, // 106: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	169, // 107: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	153, // 108: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	152, // 109: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	155, // 110: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	170, // 111: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	171, // 112: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	153, // 113: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	151, // 114: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	111, // 115: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	153, // 116: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	158, // 117: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	158, // 118: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	158, // 119: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	172, // 120: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	155, // 121: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	173, // 122: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	153, // 123: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	159, // 124: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	120, // 125: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	158, // 126: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	158, // 127: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	152, // 128: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	158, // 129: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	174, // 130: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	158, // 131: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	159, // 132: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	175, // 133: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	158, // 134: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	152, // 135: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	158, // 136: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	176, // 137: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	152, // 138: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	177, // 139: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	178, // 140: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	152, // 141: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	177, // 142: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	4,   // 143: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 144: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	0,   // 145: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	16,  // 146: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	18,  // 147: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	19,  // 148: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	20,  // 149: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 150: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	23,  // 151: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 152: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	13,  // 153: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	25,  // 154: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	27,  // 155: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	31,  // 156: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	32,  // 157: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	33,  // 158: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	35,  // 159: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	37,  // 160: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	40,  // 161: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	50,  // 162: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	52,  // 163: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	52,  // 164: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 165: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	56,  // 166: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	48,  // 167: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	42,  // 168: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	44,  // 169: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	45,  // 170: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	46,  // 171: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	52,  // 172: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	52,  // 173: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	61,  // 174: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	73,  // 175: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	73,  // 176: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	73,  // 177: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	78,  // 178: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	78,  // 179: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	78,  // 180: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	77,  // 181: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	68,  // 182: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	70,  // 183: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	81,  // 184: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	79,  // 185: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	80,  // 186: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	63,  // 187: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	66,  // 188: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	67,  // 189: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	73,  // 190: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	85,  // 191: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	87,  // 192: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	77,  // 193: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	89,  // 194: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	92,  // 195: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	93,  // 196: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	94,  // 197: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	78,  // 198: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	97,  // 199: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	98,  // 200: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	100, // 201: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	102, // 202: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	103, // 203: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	105, // 204: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	106, // 205: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	107, // 206: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	107, // 207: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	109, // 208: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	118, // 209: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	125, // 210: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	127, // 211: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	129, // 212: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	121, // 213: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	123, // 214: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	130, // 215: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	131, // 216: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	114, // 217: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	116, // 218: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	112, // 219: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	140, // 220: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	142, // 221: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	143, // 222: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	135, // 223: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	136, // 224: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	138, // 225: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	145, // 226: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	147, // 227: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	148, // 228: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	132, // 229: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	134, // 230: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	5,   // 231: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 232: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	1,   // 233: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 234: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	156, // 235: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 236: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 237: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 238: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 239: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 240: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 241: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 242: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 243: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	34,  // 244: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	34,  // 245: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	34,  // 246: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 247: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	38,  // 248: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	41,  // 249: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	51,  // 250: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	154, // 251: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	53,  // 252: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	21,  // 253: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	57,  // 254: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	49,  // 255: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	43,  // 256: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 257: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	34,  // 258: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	47,  // 259: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	58,  // 260: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	60,  // 261: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	62,  // 262: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	74,  // 263: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	75,  // 264: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	76,  // 265: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	161, // 266: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	162, // 267: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	163, // 268: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 269: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	69,  // 270: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	71,  // 271: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	82,  // 272: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 273: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 274: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	64,  // 275: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 276: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 277: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	84,  // 278: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	86,  // 279: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	88,  // 280: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 281: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	90,  // 282: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 283: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 284: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	95,  // 285: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	168, // 286: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 287: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	99,  // 288: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	101, // 289: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	169, // 290: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	104, // 291: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	169, // 292: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	169, // 293: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	108, // 294: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	171, // 295: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	110, // 296: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	119, // 297: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	126, // 298: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	128, // 299: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 300: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	122, // 301: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	124, // 302: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	131, // 303: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 304: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	115, // 305: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	117, // 306: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	113, // 307: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	141, // 308: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 309: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	144, // 310: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 311: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	137, // 312: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	139, // 313: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	146, // 314: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	149, // 315: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 316: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	133, // 317: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	21,  // 318: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	231, // [231:319] is the sub-list for method output_type
-	143, // [143:231] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	153, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	154, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
+	155, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
+	153, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	7,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	155, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	8,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
+	153, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	154, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	7,   // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	155, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	156, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	13,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
+	154, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	154, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	157, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	16,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
+	155, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	157, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	158, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	155, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	157, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	155, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	157, // 27: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 28: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	159, // 29: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	156, // 30: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	155, // 31: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	157, // 32: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	29,  // 33: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	155, // 34: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	157, // 35: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	160, // 36: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	161, // 37: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	31,  // 38: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	32,  // 39: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	155, // 40: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	160, // 41: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	30,  // 42: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
+	162, // 43: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	163, // 44: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	0,   // 45: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
+	163, // 46: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	160, // 47: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	160, // 48: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	164, // 49: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	155, // 50: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	7,   // 51: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	155, // 52: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	157, // 53: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	41,  // 54: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	155, // 55: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	160, // 56: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	161, // 57: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	157, // 58: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	8,   // 59: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	155, // 60: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	154, // 61: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	155, // 62: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	156, // 63: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	157, // 64: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 65: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	156, // 66: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	155, // 67: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	157, // 68: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	56,  // 69: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	160, // 70: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	154, // 71: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	61,  // 72: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	31,  // 73: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	155, // 74: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	160, // 75: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	157, // 76: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	67,  // 77: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	155, // 78: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	160, // 79: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	74,  // 80: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	155, // 81: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	155, // 82: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	165, // 83: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	157, // 84: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	166, // 85: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	155, // 86: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	167, // 87: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	155, // 88: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	168, // 89: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	155, // 90: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	157, // 91: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	169, // 92: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	157, // 93: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	85,  // 94: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	155, // 95: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	170, // 96: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	155, // 97: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	157, // 98: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	171, // 99: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	155, // 100: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	157, // 101: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	93,  // 102: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	155, // 103: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	172, // 104: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	157, // 105: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	98,  // 106: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	155, // 107: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	173, // 108: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	160, // 109: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	152, // 110: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	174, // 111: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	157, // 112: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	174, // 113: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	155, // 114: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	154, // 115: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	157, // 116: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	175, // 117: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	176, // 118: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	155, // 119: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	153, // 120: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	113, // 121: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	155, // 122: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	160, // 123: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	160, // 124: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	160, // 125: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	177, // 126: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	157, // 127: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	178, // 128: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	155, // 129: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	161, // 130: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	122, // 131: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	160, // 132: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	160, // 133: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	154, // 134: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	160, // 135: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	179, // 136: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	160, // 137: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	161, // 138: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	180, // 139: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	160, // 140: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	154, // 141: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	160, // 142: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	181, // 143: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	154, // 144: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	182, // 145: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	183, // 146: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	154, // 147: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	182, // 148: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	5,   // 149: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	9,   // 150: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	1,   // 151: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	17,  // 152: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	19,  // 153: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	20,  // 154: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	21,  // 155: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	23,  // 156: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	24,  // 157: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	11,  // 158: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	14,  // 159: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	26,  // 160: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	28,  // 161: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	33,  // 162: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	34,  // 163: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	35,  // 164: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	37,  // 165: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	39,  // 166: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	42,  // 167: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	52,  // 168: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	54,  // 169: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	54,  // 170: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	57,  // 171: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	58,  // 172: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	50,  // 173: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	44,  // 174: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	46,  // 175: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	47,  // 176: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	48,  // 177: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	54,  // 178: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	54,  // 179: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	63,  // 180: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	75,  // 181: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	75,  // 182: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	75,  // 183: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	80,  // 184: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	80,  // 185: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	80,  // 186: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	79,  // 187: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	70,  // 188: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	72,  // 189: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	83,  // 190: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	81,  // 191: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	82,  // 192: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	65,  // 193: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	68,  // 194: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	69,  // 195: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	75,  // 196: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	87,  // 197: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	89,  // 198: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	79,  // 199: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	91,  // 200: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	94,  // 201: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	95,  // 202: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	96,  // 203: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	80,  // 204: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	99,  // 205: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	100, // 206: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	102, // 207: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	104, // 208: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	105, // 209: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	107, // 210: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	108, // 211: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	109, // 212: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	109, // 213: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	111, // 214: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	120, // 215: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	127, // 216: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	129, // 217: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	131, // 218: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	123, // 219: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	125, // 220: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	132, // 221: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	133, // 222: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	116, // 223: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	118, // 224: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	114, // 225: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	142, // 226: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	144, // 227: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	145, // 228: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	137, // 229: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	138, // 230: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	140, // 231: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	147, // 232: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	149, // 233: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	150, // 234: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	134, // 235: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	136, // 236: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	6,   // 237: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	10,  // 238: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 239: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	18,  // 240: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	158, // 241: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	22,  // 242: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	22,  // 243: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	25,  // 244: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	25,  // 245: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	12,  // 246: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	15,  // 247: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	27,  // 248: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	29,  // 249: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	36,  // 250: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 251: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 252: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 253: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	40,  // 254: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	43,  // 255: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	53,  // 256: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	156, // 257: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	55,  // 258: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	22,  // 259: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	59,  // 260: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	51,  // 261: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	45,  // 262: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	22,  // 263: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	36,  // 264: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	49,  // 265: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	60,  // 266: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	62,  // 267: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	64,  // 268: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	76,  // 269: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	77,  // 270: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	78,  // 271: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	166, // 272: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	167, // 273: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	168, // 274: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	22,  // 275: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	71,  // 276: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	73,  // 277: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	84,  // 278: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	22,  // 279: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	22,  // 280: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	66,  // 281: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	22,  // 282: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	22,  // 283: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	86,  // 284: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	88,  // 285: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	90,  // 286: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	22,  // 287: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	92,  // 288: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	22,  // 289: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	22,  // 290: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	97,  // 291: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	173, // 292: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	22,  // 293: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	101, // 294: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	103, // 295: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	174, // 296: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	106, // 297: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	174, // 298: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	174, // 299: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	110, // 300: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	176, // 301: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	112, // 302: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	121, // 303: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	128, // 304: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	130, // 305: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	22,  // 306: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	124, // 307: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	126, // 308: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	133, // 309: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	22,  // 310: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	117, // 311: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	119, // 312: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	115, // 313: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	143, // 314: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	22,  // 315: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	146, // 316: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	22,  // 317: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	139, // 318: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	141, // 319: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	148, // 320: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	151, // 321: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	22,  // 322: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	135, // 323: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	22,  // 324: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	237, // [237:325] is the sub-list for method output_type
+	149, // [149:237] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -11143,6 +11387,7 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_access_proto_init()
 	file_provisionr_v1_cluster_proto_init()
 	file_provisionr_v1_event_proto_init()
+	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_machine_proto_init()
 	file_provisionr_v1_meta_proto_init()
@@ -11152,43 +11397,44 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_workflow_proto_init()
 	file_provisionr_v1_services_proto_msgTypes[17].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[26].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[51].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[57].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[52].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[58].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[74].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[75].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[76].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[82].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[84].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[90].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[95].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[101].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[108].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[110].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[77].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[83].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[87].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[91].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[96].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[102].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[109].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[111].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[141].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[146].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[142].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[147].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   151,
+			NumEnums:      1,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   12,
 		},
 		GoTypes:           file_provisionr_v1_services_proto_goTypes,
 		DependencyIndexes: file_provisionr_v1_services_proto_depIdxs,
+		EnumInfos:         file_provisionr_v1_services_proto_enumTypes,
 		MessageInfos:      file_provisionr_v1_services_proto_msgTypes,
 	}.Build()
 	File_provisionr_v1_services_proto = out.File

@@ -230,9 +230,9 @@ type PoolServiceClient interface {
 	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(ctx context.Context, in *DeletePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	ScalePool(ctx context.Context, in *ScalePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// ListProofs returns the last reported result for each machine and assumption.
+	// ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
 	ListProofs(ctx context.Context, in *ListProofsRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
-	// VerifyPool reruns all proofs on the pool's connected machines and returns the results.
+	// VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
 	VerifyPool(ctx context.Context, in *VerifyPoolRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
 	// MeasureClocks compares the clocks of up to 64 of the pool's connected machines with that of the server that answers.
 	MeasureClocks(ctx context.Context, in *MeasureClocksRequest, opts ...grpc.CallOption) (*MeasureClocksResponse, error)
@@ -339,9 +339,9 @@ type PoolServiceServer interface {
 	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(context.Context, *DeletePoolRequest) (*WriteResponse, error)
 	ScalePool(context.Context, *ScalePoolRequest) (*WriteResponse, error)
-	// ListProofs returns the last reported result for each machine and assumption.
+	// ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
 	ListProofs(context.Context, *ListProofsRequest) (*ListProofsResponse, error)
-	// VerifyPool reruns all proofs on the pool's connected machines and returns the results.
+	// VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
 	VerifyPool(context.Context, *VerifyPoolRequest) (*ListProofsResponse, error)
 	// MeasureClocks compares the clocks of up to 64 of the pool's connected machines with that of the server that answers.
 	MeasureClocks(context.Context, *MeasureClocksRequest) (*MeasureClocksResponse, error)

@@ -1381,9 +1381,11 @@ func (x *LoseMachines) GetProvider() string {
 // ApplyObjects creates or updates objects atomically. An object's metadata version, if set, must be current. There is one UID per
 // object, used only if the object is new.
 type ApplyObjects struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Objects       []*v1.Object           `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	Uids          []string               `protobuf:"bytes,2,rep,name=uids,proto3" json:"uids,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Objects []*v1.Object           `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	Uids    []string               `protobuf:"bytes,2,rep,name=uids,proto3" json:"uids,omitempty"`
+	// Set if the only object is a pool that is being rolled back.
+	Undo          *v1.Undo `protobuf:"bytes,3,opt,name=undo,proto3" json:"undo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1428,6 +1430,13 @@ func (x *ApplyObjects) GetObjects() []*v1.Object {
 func (x *ApplyObjects) GetUids() []string {
 	if x != nil {
 		return x.Uids
+	}
+	return nil
+}
+
+func (x *ApplyObjects) GetUndo() *v1.Undo {
+	if x != nil {
+		return x.Undo
 	}
 	return nil
 }
@@ -1992,7 +2001,11 @@ type SteerRollout struct {
 	// generation is proven on it. Replacements still wait for their turns.
 	AtOnce bool `protobuf:"varint,8,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	// The slot whose failure caused the halt. The rollout resumes if its machine is proven later.
-	Failed        string `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed string `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
+	// That slot's failure.
+	Failure *v1.Failure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
+	// Why the leader holds the change back. One without a kind clears it. A command with this field changes nothing else.
+	Wait          *v1.RolloutWait `protobuf:"bytes,11,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2088,6 +2101,20 @@ func (x *SteerRollout) GetFailed() string {
 		return x.Failed
 	}
 	return ""
+}
+
+func (x *SteerRollout) GetFailure() *v1.Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *SteerRollout) GetWait() *v1.RolloutWait {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
 }
 
 // ReplaceMachine schedules a machine for replacement in its turn.
@@ -2796,7 +2823,11 @@ type SetPhase struct {
 	// Updated only if not 0.
 	ProvenGeneration uint64 `protobuf:"varint,11,opt,name=proven_generation,json=provenGeneration,proto3" json:"proven_generation,omitempty"`
 	// Reject the command if taking the machine out of service would exceed its pool's safety limits.
-	InTurn        bool `protobuf:"varint,12,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
+	InTurn bool `protobuf:"varint,12,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
+	// These three replace the fields of the same names in the machine's status.
+	Failure       *v1.Failure   `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"`
+	Warnings      []*v1.Failure `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	StillServes   bool          `protobuf:"varint,15,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2911,6 +2942,27 @@ func (x *SetPhase) GetProvenGeneration() uint64 {
 func (x *SetPhase) GetInTurn() bool {
 	if x != nil {
 		return x.InTurn
+	}
+	return false
+}
+
+func (x *SetPhase) GetFailure() *v1.Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *SetPhase) GetWarnings() []*v1.Failure {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *SetPhase) GetStillServes() bool {
+	if x != nil {
+		return x.StillServes
 	}
 	return false
 }
@@ -4541,7 +4593,7 @@ var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -4640,10 +4692,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x1c\n" +
 	"\tcompleted\x18\x04 \x01(\bR\tcompleted\"*\n" +
 	"\fLoseMachines\x12\x1a\n" +
-	"\bprovider\x18\x01 \x01(\tR\bprovider\"S\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\"\x82\x01\n" +
 	"\fApplyObjects\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\x12\x12\n" +
-	"\x04uids\x18\x02 \x03(\tR\x04uids\"6\n" +
+	"\x04uids\x18\x02 \x03(\tR\x04uids\x12-\n" +
+	"\x04undo\x18\x03 \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\"6\n" +
 	"\fDeleteObject\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"3\n" +
@@ -4679,7 +4732,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"K\n" +
 	"\aEndTurn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9e\x02\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8c\x03\n" +
 	"\fSteerRollout\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -4691,7 +4744,10 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x01(\rH\x02R\amembers\x88\x01\x01\x12\x12\n" +
 	"\x04done\x18\a \x01(\bR\x04done\x12\x17\n" +
 	"\aat_once\x18\b \x01(\bR\x06atOnce\x12\x16\n" +
-	"\x06failed\x18\t \x01(\tR\x06failedB\t\n" +
+	"\x06failed\x18\t \x01(\tR\x06failed\x126\n" +
+	"\afailure\x18\n" +
+	" \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x124\n" +
+	"\x04wait\x18\v \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04waitB\t\n" +
 	"\a_haltedB\t\n" +
 	"\a_pausedB\n" +
 	"\n" +
@@ -4753,7 +4809,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"{\n" +
 	"\vBeginLaunch\x124\n" +
 	"\x06launch\x18\x01 \x01(\v2\x1c.provisionr.v1.LaunchRequestR\x06launch\x126\n" +
-	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xdb\x03\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xf6\x04\n" +
 	"\bSetPhase\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x04from\x18\x02 \x03(\x0e2\x14.provisionr.v1.PhaseR\x04from\x12$\n" +
@@ -4768,7 +4824,10 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\baddress6\x18\n" +
 	" \x01(\tR\baddress6\x121\n" +
 	"\x11proven_generation\x18\v \x01(\x04B\x04\xb0\xed\x18\x05R\x10provenGeneration\x12\x1d\n" +
-	"\ain_turn\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06inTurn\"\x8b\x01\n" +
+	"\ain_turn\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06inTurn\x126\n" +
+	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
+	"\bwarnings\x18\x0e \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
+	"\fstill_serves\x18\x0f \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\"\x8b\x01\n" +
 	"\aBindKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12'\n" +
@@ -4968,22 +5027,25 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*v1.Cluster)(nil),            // 64: provisionr.v1.Cluster
 	(*v1.Object)(nil),             // 65: provisionr.v1.Object
 	(*v1.Member)(nil),             // 66: provisionr.v1.Member
-	(*v1.Notice)(nil),             // 67: provisionr.v1.Notice
-	(*v1.ScalingStatus)(nil),      // 68: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),        // 69: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 70: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 71: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 72: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 73: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 74: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 75: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 76: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 77: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 78: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 79: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 80: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 81: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),          // 82: provisionr.v1.JobStatus
+	(*v1.Undo)(nil),               // 67: provisionr.v1.Undo
+	(*v1.Notice)(nil),             // 68: provisionr.v1.Notice
+	(*v1.Failure)(nil),            // 69: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),        // 70: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),      // 71: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),        // 72: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),            // 73: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),         // 74: provisionr.v1.MachineRun
+	(*v1.Event)(nil),              // 75: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),     // 76: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),      // 77: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                 // 78: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),       // 79: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),        // 80: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),              // 81: provisionr.v1.Proof
+	(*v1.Facts)(nil),              // 82: provisionr.v1.Facts
+	(*v1.Secret)(nil),             // 83: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),            // 84: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),          // 85: provisionr.v1.JobStatus
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
@@ -5044,60 +5106,65 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	65,  // 55: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
 	66,  // 56: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
 	65,  // 57: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	67,  // 58: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	60,  // 59: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	60,  // 60: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	58,  // 61: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	68,  // 62: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	69,  // 63: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	60,  // 64: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	70,  // 65: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	71,  // 66: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	72,  // 67: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	73,  // 68: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	74,  // 69: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	60,  // 70: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	75,  // 71: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	75,  // 72: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	60,  // 73: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	76,  // 74: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	60,  // 75: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	77,  // 76: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	78,  // 77: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	72,  // 78: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	79,  // 79: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	60,  // 80: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	72,  // 81: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	60,  // 82: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	38,  // 83: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	59,  // 84: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	40,  // 85: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	80,  // 86: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	81,  // 87: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	81,  // 88: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	80,  // 89: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	60,  // 90: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	60,  // 91: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	46,  // 92: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	60,  // 93: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	50,  // 94: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	56,  // 95: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	64,  // 96: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	65,  // 97: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	78,  // 98: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	38,  // 99: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	40,  // 100: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	46,  // 101: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	57,  // 102: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	50,  // 103: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	62,  // 104: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	62,  // 105: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	82,  // 106: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	107, // [107:107] is the sub-list for method output_type
-	107, // [107:107] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	67,  // 58: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	68,  // 59: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	60,  // 60: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	60,  // 61: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	69,  // 62: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	70,  // 63: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	58,  // 64: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	71,  // 65: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	72,  // 66: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	60,  // 67: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	73,  // 68: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	74,  // 69: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	75,  // 70: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	76,  // 71: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	77,  // 72: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	60,  // 73: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	78,  // 74: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	78,  // 75: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	60,  // 76: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	79,  // 77: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	60,  // 78: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	69,  // 79: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	69,  // 80: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	80,  // 81: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	81,  // 82: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	75,  // 83: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	82,  // 84: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	60,  // 85: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	75,  // 86: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	60,  // 87: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	38,  // 88: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	59,  // 89: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	40,  // 90: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	83,  // 91: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	84,  // 92: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	84,  // 93: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	83,  // 94: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	60,  // 95: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	60,  // 96: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	46,  // 97: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	60,  // 98: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	50,  // 99: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	56,  // 100: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	64,  // 101: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	65,  // 102: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	81,  // 103: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	38,  // 104: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	40,  // 105: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	46,  // 106: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	57,  // 107: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	50,  // 108: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	62,  // 109: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	62,  // 110: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	85,  // 111: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	112, // [112:112] is the sub-list for method output_type
+	112, // [112:112] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }

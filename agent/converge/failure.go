@@ -1,0 +1,52 @@
+package converge
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// maxEvidence bounds the lines of a failure's evidence, and maxLine the bytes of each line and of its cause.
+	maxEvidence = 12
+	maxLine     = 400
+)
+
+// Failure is an error that says more about itself than a message can. See the fields of the same names in agent.v1.Failure.
+type Failure struct {
+	Kind          agentv1.FailureKind
+	Cause         string
+	Evidence      []string
+	Next, Command string
+}
+
+func (f *Failure) Error() string { return f.Cause }
+
+// Of returns the failure as that of a resource, within the bounds of a report.
+func (f *Failure) Of(resource string) *agentv1.Failure {
+	out := &agentv1.Failure{Kind: f.Kind, Subject: resource, Cause: text.Clip(f.Cause, maxLine), Next: f.Next, Command: f.Command}
+	for _, line := range f.Evidence[max(0, len(f.Evidence)-maxEvidence):] {
+		out.Evidence = append(out.Evidence, text.Clip(line, maxLine))
+	}
+	return out
+}
+
+// Failure describes why the resource fails, or is nil if it only waits, is audited or matches. A resource that is blocked has the
+// failure of the one that blocks it.
+func (o *Outcome) Failure() *agentv1.Failure {
+	resource, err := o.Resource, o.Err
+	if b, ok := errors.AsType[*blockedError](err); ok {
+		resource, err = b.by, b.why
+	}
+	if err == nil || errors.Is(err, ErrTurn) || errors.Is(err, ErrAudit) || errors.Is(err, ErrPending) {
+		return nil
+	}
+	if f, ok := errors.AsType[*Failure](err); ok {
+		return f.Of(resource)
+	}
+	lines := strings.Split(strings.TrimSpace(err.Error()), "\n")
+	f := Failure{Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: lines[0], Evidence: lines[1:], Next: "the agent tries again, at least once a minute"}
+	return f.Of(resource)
+}
