@@ -64,6 +64,8 @@ type Parts struct {
 	Watcher func(touch func(...converge.Trigger), lost func()) (Watcher, error)
 	// Facts collects facts about the machine. Optional.
 	Facts func(*host.Host) *agentv1.Facts
+	// Filesystems measures the root file system and the listed ones, for the facts. Optional.
+	Filesystems func(*host.Host, []*agentv1.Filesystem) []*agentv1.FilesystemUsage
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// Commands runs operators' commands. If nil, all are refused.
@@ -261,7 +263,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer cancel(nil)
 	context.AfterFunc(loop, func() { close(a.ending) })
 	var loops sync.WaitGroup
-	for _, run := range []func(context.Context) error{a.link.Run, a.runner.Run, a.proofs.run, a.watch, a.handleSessions, a.serveNames, a.listen(a.canary), a.listen(a.confirming)} {
+	for _, run := range []func(context.Context) error{a.link.Run, a.runner.Run, a.proofs.run, a.watch, a.watchDisks, a.handleSessions, a.serveNames, a.listen(a.canary), a.listen(a.confirming)} {
 		loops.Go(func() {
 			if err := run(loop); err != nil {
 				cancel(err)
@@ -342,13 +344,6 @@ func (a *Agent) connected(server string) {
 	}
 }
 
-// reportFacts reports the machine's facts if they have changed, or if force is set.
-func (a *Agent) reportFacts(force bool) {
-	if a.config.Parts.Facts != nil {
-		a.reporter.setFacts(a.config.Parts.Facts(a.config.Host), force)
-	}
-}
-
 // handleRun reports a finished run and schedules proofs.
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
@@ -389,6 +384,7 @@ func (a *Agent) verify(ctx context.Context) {
 	if _, err := a.runner.Now(ctx); err != nil {
 		return
 	}
+	a.reportFacts(false)
 	a.proofs.prove(ctx, true)
 }
 

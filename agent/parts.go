@@ -50,7 +50,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},
-		Confirm: confirm.Listen, Timers: host.Timers{Host: h}, Facts: facts.Collect,
+		Confirm: confirm.Listen, Timers: host.Timers{Host: h}, Facts: facts.Collect, Filesystems: facts.Filesystems,
 		// Peers prove that the firewall drops traffic by failing to reach this port.
 		Canary: func(ctx context.Context, address, machineID string) error {
 			return confirm.Greet(ctx, address, prove.CanaryPort, machineID, func() {})

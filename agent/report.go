@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/facts"
 	"github.com/provisionr/provisionr/agent/link"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -156,6 +157,9 @@ func (r *reporter) event(c *agentv1.ResourceChange) {
 func (r *reporter) setFacts(f *agentv1.Facts, force bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if reported := r.facts.GetFilesystems(); !facts.Moved(reported, f.Filesystems) {
+		f.Filesystems = reported
+	}
 	if !force && proto.Equal(f, r.facts) {
 		return
 	}

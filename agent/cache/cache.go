@@ -2,6 +2,8 @@
 //
 // Each component is a file named by its SHA-256. One more file lists them and ends with its own checksum. A file that fails its
 // checksum counts as missing. Writes are atomic and the list is written last, so a crash leaves the old state or the new one.
+//
+// A full disk must not cut a machine off from its servers, so what finds no room stays in memory until [Cache.Flush] can write it.
 package cache
 
 import (
@@ -13,6 +15,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"syscall"
 
 	"google.golang.org/protobuf/proto"
 
@@ -36,6 +39,9 @@ type Cache struct {
 	mu      sync.Mutex
 	have    map[string]bool // hashes of the components that were intact when last read
 	desired *agentv1.Desired
+	// unsaved holds the components that are only in memory, by hash, and dirty says the same of desired.
+	unsaved map[string][]byte
+	dirty   bool
 }
 
 // Open opens the cache in a directory, which is made if it is missing. Damaged files are dropped. Close it when done.
@@ -47,7 +53,7 @@ func Open(dir string) (*Cache, error) {
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot open cache: %w", err)
 	}
-	c := &Cache{root: root, have: make(map[string]bool)}
+	c := &Cache{root: root, have: make(map[string]bool), unsaved: make(map[string][]byte)}
 	if err := c.load(); err != nil {
 		return nil, errors.Join(errs.New(errs.Internal, "cannot load cache: %w", err), root.Close())
 	}
@@ -177,12 +183,22 @@ func (c *Cache) Put(hash, body []byte) error {
 	if c.have[string(hash)] {
 		return nil
 	}
-	if err := host.WriteFile(c.root, componentsDir+"/"+hex.EncodeToString(hash), body, host.Attributes{Mode: 0o600}); err != nil {
+	if err := c.write(componentPath(string(hash)), body); full(err) {
+		c.unsaved[string(hash)] = body
+	} else if err != nil {
 		return errs.New(errs.Internal, "cannot store component: %w", err)
 	}
 	c.have[string(hash)] = true
 	return nil
 }
+
+func componentPath(hash string) string { return componentsDir + "/" + hex.EncodeToString([]byte(hash)) }
+
+func (c *Cache) write(name string, content []byte) error {
+	return host.WriteFile(c.root, name, content, host.Attributes{Mode: 0o600})
+}
+
+func full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // Commit makes d the desired state that Load returns, and drops all components that it does not name.
 // All its components must be stored and valid, so an unusable state never replaces a usable one.
@@ -193,29 +209,71 @@ func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(d)
-	if err != nil {
-		return nil, errs.New(errs.Internal, "cannot encode desired state: %w", err)
-	}
-	sum := sha256.Sum256(body)
-	if err := host.WriteFile(c.root, desiredFile, append(body, sum[:]...), host.Attributes{Mode: 0o600}); err != nil {
+	err = c.save(d)
+	if err != nil && !full(err) {
 		return nil, errs.New(errs.Internal, "cannot store desired state: %w", err)
 	}
-	c.desired = d
-	keep := make(map[string]bool, len(d.Components))
+	outdated := !bytes.Equal(c.desired.GetHash(), d.Hash)
+	c.desired, c.dirty = d, err != nil
+	if c.dirty && outdated {
+		// After a restart, the agent would take the machine back to the state on disk.
+		if err := c.root.Remove(desiredFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, errs.New(errs.Internal, "cannot drop outdated desired state: %w", err)
+		}
+	}
+	return state, c.prune()
+}
+
+// Flush writes the desired state if the disk had no room for it before. A disk that is still full is not an error.
+func (c *Cache) Flush() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.dirty || c.desired == nil {
+		return nil
+	}
+	err := c.save(c.desired)
+	if c.dirty = err != nil; full(err) {
+		return nil
+	}
+	return err
+}
+
+// save writes the components of d that are only in memory, and then d.
+func (c *Cache) save(d *agentv1.Desired) error {
 	for _, ref := range d.Components {
+		hash := string(ref.Hash)
+		if body, ok := c.unsaved[hash]; ok {
+			if err := c.write(componentPath(hash), body); err != nil {
+				return err
+			}
+			delete(c.unsaved, hash)
+		}
+	}
+	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(d)
+	if err != nil {
+		return err
+	}
+	sum := sha256.Sum256(body)
+	return c.write(desiredFile, append(body, sum[:]...))
+}
+
+// prune drops the components that the desired state does not name.
+func (c *Cache) prune() error {
+	keep := make(map[string]bool, len(c.desired.Components))
+	for _, ref := range c.desired.Components {
 		keep[string(ref.Hash)] = true
 	}
 	for h := range c.have {
 		if keep[h] {
 			continue
 		}
-		if err := c.root.Remove(componentsDir + "/" + hex.EncodeToString([]byte(h))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, errs.New(errs.Internal, "cannot drop component: %w", err)
+		if err := c.root.Remove(componentPath(h)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return errs.New(errs.Internal, "cannot drop component: %w", err)
 		}
 		delete(c.have, h)
+		delete(c.unsaved, h)
 	}
-	return state, nil
+	return nil
 }
 
 // Load returns the desired state that was committed last, or nil if no complete one exists.
@@ -239,7 +297,10 @@ func (c *Cache) body(hash []byte) ([]byte, bool) {
 	if !c.have[string(hash)] {
 		return nil, false
 	}
-	body, err := c.read(componentsDir + "/" + hex.EncodeToString(hash))
+	if body, ok := c.unsaved[string(hash)]; ok {
+		return body, true
+	}
+	body, err := c.read(componentPath(string(hash)))
 	if err != nil || !matches(body, hash) {
 		delete(c.have, string(hash))
 		return nil, false

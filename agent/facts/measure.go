@@ -1,12 +1,10 @@
 package facts
 
 import (
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -22,13 +20,7 @@ func Measure(h *host.Host) *agentv1.Measurement {
 	m := &agentv1.Measurement{MemoryBytes: meminfoBytes(meminfo, "MemTotal"), MemoryAvailableBytes: meminfoBytes(meminfo, "MemAvailable")}
 	load, _, _ := strings.Cut(read(h, "/proc/loadavg"), " ")
 	m.Load, _ = strconv.ParseFloat(load, 64)
-	for _, path := range localMounts(read(h, "/proc/1/mounts")) {
-		var fs unix.Statfs_t
-		if unix.Statfs(filepath.Join(h.Root, path), &fs) == nil {
-			block := uint64(fs.Bsize)
-			m.Filesystems = append(m.Filesystems, &agentv1.FilesystemUsage{Path: clip(path), SizeBytes: fs.Blocks * block, AvailableBytes: fs.Bavail * block})
-		}
-	}
+	m.Filesystems = usage(h, localMounts(read(h, "/proc/1/mounts")))
 	m.Time = timestamppb.Now()
 	return m
 }

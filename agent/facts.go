@@ -1,0 +1,46 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// disksEvery is the interval between looks at the disks. Runs cannot set it: one may take minutes, and fill a disk meanwhile.
+const disksEvery = 30 * time.Second
+
+// reportFacts reports the machine's facts if they have changed, or if force is set.
+func (a *Agent) reportFacts(force bool) {
+	parts := a.config.Parts
+	if parts.Facts == nil {
+		return
+	}
+	f := parts.Facts(a.config.Host)
+	if parts.Filesystems != nil {
+		var listed []*agentv1.Filesystem
+		if s := a.state.Load(); s != nil {
+			listed = s.Pool.GetFilesystems()
+		}
+		f.Filesystems = parts.Filesystems(a.config.Host, listed)
+	}
+	a.reporter.setFacts(f, force)
+}
+
+// watchDisks reports how full the disks are until ctx ends, and saves a desired state that a full disk had no room for.
+func (a *Agent) watchDisks(ctx context.Context) error {
+	if a.config.Parts.Filesystems == nil {
+		return nil
+	}
+	for tick := time.Tick(disksEvery); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick:
+		}
+		a.reportFacts(false)
+		if err := a.cache.Flush(); err != nil {
+			a.config.Logger.Warn("cannot save the desired state", "error", err)
+		}
+	}
+}
