@@ -1,11 +1,15 @@
 // Package download installs files and archives identified by URL and SHA-256.
 //
-// A download is stored next to its target until it is verified. An interrupted transfer is resumed, and the target is
-// replaced atomically: a file by rename, a directory by exchange with the newly unpacked one. A non-empty directory that
-// the agent did not create is never replaced, and a file is never replaced by a directory. A pre-existing file is backed up
-// in [conffile.KeptDir]. When a download leaves the manifest it is removed and the backup is restored; a directory is left
-// in place if files were added to it. A directory that contains a mount or a service's initialized data is never replaced.
-// Replacing a directory deletes only what came from its archive.
+// A download is stored next to its target until it is verified, and an interrupted transfer is resumed. A file is replaced by
+// rename, and so is each entry of an unpacked directory; the record is written last, so the next attempt finishes after a crash.
+// A non-empty directory that the agent did not create is never replaced, and a file is never replaced by a directory. A
+// pre-existing file is backed up in [conffile.KeptDir]. When a download leaves the manifest it is removed and the backup is
+// restored; a directory is left in place if files were added to it or rewritten. A directory that contains a mount or a
+// service's initialized data is never replaced.
+//
+// Only content that came from a download is ever deleted. Files added to a directory are not drift, and stay where they are. What
+// others wrote at a path that the download needs moves to a directory beside it (see [AddedSuffix]), except that a repair fails
+// rather than move a file that a service writes.
 //
 // Archives are untrusted even when their hash matches. Absolute paths, paths and links that escape the target, devices,
 // pipes and sockets are rejected; set-id bits are dropped; size and file count are limited. The format is detected from the

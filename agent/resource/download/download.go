@@ -146,7 +146,7 @@ func (d *download) compare() (string, error) {
 		return d.want.Path + ": another kind of file\n" + d.missing(), nil
 	case n == nil && d.want.Extract:
 		return d.missing(), nil
-	case n != nil && d.want.Extract && (n.Sha256 != d.digest().Hex() || n.Strip != d.want.Strip || !n.Tree):
+	case n != nil && d.want.Extract && !d.installed(n):
 		return fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(n.Sha256), desired.Labeled(d.digest().Hex())), nil
 	}
 	return d.compareContent(dir, base, n, own)
@@ -173,7 +173,7 @@ func isEmpty(dir *os.Root, base string) (bool, error) {
 // Interrupts implements converge.Interrupting: a new version restarts the services that use it. Repairing drift does not.
 func (d *download) Interrupts(ctx context.Context) (string, error) {
 	n, err := d.currentNote()
-	if err != nil || n != nil && n.Sha256 == d.digest().Hex() && n.Tree == d.want.Extract && n.Strip == d.want.Strip {
+	if err != nil || d.installed(n) {
 		return "", err
 	}
 	units, err := d.pool.Using(ctx, d.want.Path)
@@ -194,7 +194,10 @@ func (d *download) Apply(ctx context.Context) error {
 		return err
 	}
 	defer dir.Close()
-	if err := d.finishExchange(dir, base); err != nil {
+	if err := d.checkExchange(dir); err != nil {
+		return err
+	}
+	if err := d.checkUnwritten(dir, base); err != nil {
 		return err
 	}
 	if err := d.checkReplaceable(dir, base); err != nil {
@@ -216,7 +219,7 @@ func (d *download) Apply(ctx context.Context) error {
 			err = starts.Unpacked(d.host, d.want.Path, d.digest().Hex())
 		}
 	} else if err = d.installFile(dir, base, part, own); err == nil {
-		entries, err = listWithSums(dir, base)
+		entries, err = listWithSums(dir, base, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot make %s: %w", d.want.Path, err)
@@ -239,7 +242,7 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err := errors.Join(dir.Lchown(base, own.UID, own.GID), dir.Chmod(base, d.mode())); err != nil {
 		return false, err
 	}
-	entries, err := listWithSums(dir, base)
+	entries, err := listWithSums(dir, base, nil)
 	if err != nil {
 		return false, err
 	}
@@ -257,6 +260,8 @@ func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) 
 	n, err := d.currentNote()
 	if err == nil && n == nil {
 		err = conffile.Keep(d.host, d.want.Path)
+	} else if err == nil {
+		err = keepRewritten(dir, base, n)
 	}
 	if err != nil {
 		return err

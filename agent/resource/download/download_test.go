@@ -242,7 +242,6 @@ func TestTree(t *testing.T) {
 			for _, spoil := range []func() error{
 				func() error { return os.WriteFile(run, []byte("edited"), 0o755) },
 				func() error { return os.Remove(run) },
-				func() error { return os.WriteFile(filepath.Join(h.Root, "opt/app/added"), nil, 0o644) },
 				func() error { return os.RemoveAll(filepath.Join(h.Root, "opt/app")) },
 			} {
 				if err := spoil(); err != nil {
@@ -250,7 +249,7 @@ func TestTree(t *testing.T) {
 				}
 				settle(t, d)
 			}
-			if entries, _ := os.ReadDir(filepath.Join(h.Root, "opt")); len(entries) != 2 { // The tree, and the added file.
+			if entries, _ := os.ReadDir(filepath.Join(h.Root, "opt")); len(entries) != 2 { // The tree, and the edited file.
 				t.Errorf("left beside it: %v", entries)
 			}
 			// A new agent finds it right without reading it.

@@ -122,7 +122,7 @@ func TestListedFilesInAnArchiveAreNotDrift(t *testing.T) {
 	for _, name := range []string{"lib/a", "etc/new/conf", "logs/today", "etc/stray", "bin/run"} {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
-	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "bin/run: changed\netc/stray: not from the archive; repair moves it to /opt/app.added-*" {
+	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "bin/run: changed; repair keeps any other content in /opt/app.added-*" {
 		t.Errorf("%q, %v", diff.Text, err)
 	}
 }
@@ -155,21 +155,17 @@ func TestReplacingAnArchiveLosesNoAddedFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: "/opt/app/lib"}, {Path: "/opt/app/var/data"}}}
 	settle(t, nested(t, &h, pool, honest...))
-	listed := []string{"lib/a", "lib/plugin", "var/data/db/rows"}
-	for _, name := range append(listed, "bin/unlisted") {
+	added := []string{"lib/a", "lib/plugin", "var/data/db/rows", "bin/unlisted"}
+	for _, name := range added {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
-	// The second replacement must not take the moved files for the archive's.
+	// The second replacement must not take the added files for the archive's.
 	settle(t, nested(t, &h, pool, honest[:3]...))
 	settle(t, nested(t, &h, pool, honest...))
-	for _, name := range listed {
+	for _, name := range added {
 		if data, err := h.ReadFile("/opt/app/" + name); string(data) != "written" {
 			t.Errorf("%s: %q, %v", name, data, err)
 		}
 	}
-	for pattern, want := range map[string]int{"*": 2, "app.added-*/*": 1, "app.added-*/bin/*": 1, "app.added-*/bin/unlisted": 1} {
-		if found, _ := filepath.Glob(filepath.Join(h.Root, "opt", pattern)); len(found) != want {
-			t.Errorf("%s matches %v", pattern, found)
-		}
-	}
+	wantAside(t, h)
 }

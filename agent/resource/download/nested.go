@@ -46,12 +46,7 @@ func (paths nestedPaths) cover(name string) bool {
 	return slices.ContainsFunc(paths, func(p string) bool { return name == p || strings.HasPrefix(name, p+"/") })
 }
 
-// need reports whether one of the paths is inside dir.
-func (paths nestedPaths) need(dir string) bool {
-	return slices.ContainsFunc(paths, func(p string) bool { return strings.HasPrefix(p, dir+"/") })
-}
-
-// checkReplaceable returns an error if replacing the directory would delete a service's data or the contents of a mounted file system.
+// checkReplaceable returns an error if replacing the directory could touch a service's initialized data or a mounted file system.
 func (d *download) checkReplaceable(dir *os.Root, base string) error {
 	for _, s := range d.services {
 		rel, ok := strings.CutPrefix(s.Initialize.GetCreates(), d.want.Path+"/")
@@ -67,7 +62,7 @@ func (d *download) checkReplaceable(dir *os.Root, base string) error {
 	prefix := " " + strings.ReplaceAll(strings.ReplaceAll(d.host.Resolve(d.want.Path), `\`, `\134`), " ", `\040`) + "/"
 	mounts, err := conffile.ReadOptional(d.host, "/proc/1/mountinfo", maxMountinfo)
 	if err == nil && bytes.Contains(mounts, []byte(prefix)) {
-		return errs.New(errs.Conflict, "cannot replace %s: it contains a mount, whose data would be deleted", d.want.Path).
+		return errs.New(errs.Conflict, "cannot replace %s: it contains a mount", d.want.Path).
 			WithHint("move the mount out of the directory; findmnt on the machine lists it")
 	}
 	return err

@@ -41,8 +41,15 @@ type note struct {
 	// Known means that the original file, or its absence, was recorded. Early agents did not do that.
 	Known   bool    `json:"known,omitempty"`
 	Entries []entry `json:"entries"`
-	// Exchange is set while the tree is being replaced.
+	// Written names the services that were seen writing to files of the download, by entry.
+	Written map[string]string `json:"written,omitempty"`
+	// Exchange was set by agents that replaced a tree as a whole, until they had emptied the old one.
 	Exchange *exchange `json:"exchange,omitempty"`
+}
+
+type exchange struct {
+	// Aside is the directory beside the target that holds the other tree.
+	Aside string `json:"aside"`
 }
 
 // entry is one file, directory or link; the name of the target itself is ".".
@@ -90,8 +97,26 @@ func (d *download) readNote() (*note, error) {
 	return n, nil
 }
 
-func listWithSums(dir *os.Root, base string) ([]entry, error) {
-	entries, err := list(dir, base, nil)
+// installed reports whether a note is that of the desired download.
+func (d *download) installed(n *note) bool {
+	return n != nil && n.Sha256 == d.digest().Hex() && n.Tree == d.want.Extract && n.Strip == d.want.Strip
+}
+
+func byName(entries []entry) map[string]entry {
+	m := make(map[string]entry, len(entries))
+	for _, e := range entries {
+		m[e.Name] = e
+	}
+	return m
+}
+
+func has[V any](m map[string]V, name string) bool {
+	_, ok := m[name]
+	return ok
+}
+
+func listWithSums(dir *os.Root, base string, skip func(name string) bool) ([]entry, error) {
+	entries, err := list(dir, base, skip)
 	for i := 0; i < len(entries) && err == nil; i++ {
 		err = entries[i].computeSum(dir, path.Join(base, entries[i].Name))
 	}
@@ -114,15 +139,15 @@ func (d *download) save(n *note) error {
 	return conffile.SaveJSON(d.host, notePath(d.want.Path), n)
 }
 
-// list walks a file or a tree, without content, in order of names.
-func list(dir *os.Root, base string, skip nestedPaths) ([]entry, error) {
+// list walks a file or a tree, without content, in order of names. It does not look at or into what skip, if not nil, selects.
+func list(dir *os.Root, base string, skip func(name string) bool) ([]entry, error) {
 	var entries []entry
 	err := fs.WalkDir(dir.FS(), base, func(name string, de fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		rel := cmp.Or(strings.TrimPrefix(strings.TrimPrefix(name, base), "/"), ".")
-		if skip.cover(rel) {
+		if skip != nil && rel != "." && skip(rel) {
 			if de.IsDir() {
 				return fs.SkipDir
 			}
@@ -154,7 +179,12 @@ func list(dir *os.Root, base string, skip nestedPaths) ([]entry, error) {
 	return entries, err
 }
 
-func (e *entry) regular() bool { return e.Mode&syscall.S_IFMT == syscall.S_IFREG }
+func (e entry) kind() uint32    { return e.Mode & syscall.S_IFMT }
+func (e entry) regular() bool   { return e.kind() == syscall.S_IFREG }
+func (e entry) directory() bool { return e.kind() == syscall.S_IFDIR }
+
+// sameContent compares entries that have their sums.
+func (e entry) sameContent(o entry) bool { return e.kind() == o.kind() && e.Sum == o.Sum }
 
 func (e *entry) computeSum(dir *os.Root, name string) (err error) {
 	if e.regular() {
@@ -177,7 +207,11 @@ func hashOf(dir *os.Root, name string, h hash.Hash) (string, error) {
 
 // compareContent compares the installed files with the note, or a single file with the desired digest.
 func (d *download) compareContent(dir *os.Root, base string, n *note, own host.Owner) (string, error) {
-	entries, err := list(dir, base, d.nested)
+	var archived map[string]entry
+	if n != nil {
+		archived = byName(n.Entries)
+	}
+	entries, err := list(dir, base, func(name string) bool { return !has(archived, name) || d.nested.cover(name) })
 	if err != nil {
 		return "", err
 	}
@@ -206,7 +240,7 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 			}
 		}
 	} else if len(lines) == 0 {
-		differ, err := d.diffTree(dir, base, n.Entries, entries, full)
+		differ, err := d.diffTree(dir, base, archived, entries, full)
 		if err != nil {
 			return "", err
 		}
@@ -218,35 +252,27 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	return strings.Join(lines, "\n"), nil
 }
 
-// diffTree describes how a tree differs from its recorded entries. With full, it also hashes the files.
-func (d *download) diffTree(dir *os.Root, base string, was, is []entry, full bool) ([]string, error) {
-	then := make(map[string]entry, len(was))
-	for _, e := range was {
-		if !d.nested.cover(e.Name) {
-			then[e.Name] = e
-		}
-	}
+// diffTree describes how the archive's files differ from their recorded entries. With full, it also hashes them.
+func (d *download) diffTree(dir *os.Root, base string, archived map[string]entry, is []entry, full bool) ([]string, error) {
 	var lines []string
 	for _, e := range is {
-		old, known := then[e.Name]
-		delete(then, e.Name)
-		if full && known && e.regular() {
+		old := archived[e.Name]
+		if full {
 			if err := e.computeSum(dir, path.Join(base, e.Name)); err != nil {
 				return nil, err
 			}
 		} else if e.regular() {
 			e.Sum = old.Sum
 		}
-		switch {
-		case !known && d.nested.need(e.Name):
-		case !known:
-			lines = append(lines, e.Name+": not from the archive; repair moves it to "+d.want.Path+addedSuffix+"*")
-		case e != old:
-			lines = append(lines, e.Name+": changed")
+		if e != old {
+			lines = append(lines, e.Name+": changed; repair keeps any other content in "+d.want.Path+AddedSuffix+"*")
 		}
 	}
-	for name := range then {
-		lines = append(lines, name+": missing")
+	present := byName(is)
+	for name := range archived {
+		if !has(present, name) && !d.nested.cover(name) {
+			lines = append(lines, name+": missing")
+		}
 	}
 	slices.Sort(lines)
 	if n := len(lines); n > maxNamed {

@@ -1,6 +1,7 @@
 package download
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,6 +89,11 @@ func (g *unlisted) Apply(context.Context) error {
 
 func (g *unlisted) remove() error {
 	if !g.note.Tree {
+		if dir, base, err := conffile.Parent(g.host, g.note.Path, false); err == nil {
+			if err := errors.Join(keepRewritten(dir, base, &g.note), dir.Close()); err != nil {
+				return err
+			}
+		}
 		return conffile.GiveBack(g.host, g.note.Path)
 	}
 	other, err := g.addedFile()
@@ -100,7 +106,7 @@ func (g *unlisted) remove() error {
 	return nil
 }
 
-// addedFile returns a file that was added to the unpacked directory, or "".
+// addedFile returns a file that was added to the unpacked directory or rewritten in it, or "".
 func (g *unlisted) addedFile() (string, error) {
 	dir, base, err := conffile.Parent(g.host, g.note.Path, false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -110,21 +116,23 @@ func (g *unlisted) addedFile() (string, error) {
 		return "", err
 	}
 	defer dir.Close()
-	now, err := list(dir, base, nil)
+	archived, added := byName(g.note.Entries), ""
+	now, err := list(dir, base, func(name string) bool {
+		if !has(archived, name) {
+			added = cmp.Or(added, name)
+		}
+		return added != ""
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
 	if err != nil {
 		return "", fmt.Errorf("cannot look into %s: %w", g.note.Path, err)
 	}
-	unpacked := make(map[string]bool)
-	for _, e := range g.note.Entries {
-		unpacked[e.Name] = true
-	}
 	for _, e := range now {
-		if !unpacked[e.Name] {
+		if was := archived[e.Name]; e.kind() != was.kind() || e.Size != was.Size || e.Time != was.Time {
 			return e.Name, nil
 		}
 	}
-	return "", nil
+	return added, nil
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// unpack extracts a verified archive into a new directory and atomically replaces the target with it. It returns the
-// archive's entries.
+// unpack extracts a verified archive into a new directory and installs that. It returns the archive's entries.
 func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (entries []entry, err error) {
 	fresh := tempName(base, "new")
 	if err := dir.Mkdir(fresh, 0o700); err != nil {
@@ -27,10 +26,10 @@ func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, 
 	if err := d.extractInto(ctx, dir, fresh, base, part, own); err != nil {
 		return nil, err
 	}
-	if entries, err = listWithSums(dir, fresh); err != nil {
+	if entries, err = listWithSums(dir, fresh, nil); err != nil {
 		return nil, err
 	}
-	if err := d.replaceTree(dir, fresh, base); err != nil {
+	if err := d.replaceTree(dir, fresh, base, entries); err != nil {
 		return nil, err
 	}
 	return entries, dir.Remove(part)
@@ -42,7 +41,7 @@ func tempName(base, extension string) string {
 }
 
 // replaceTree puts a new tree in the target's place.
-func (d *download) replaceTree(dir *os.Root, fresh, base string) error {
+func (d *download) replaceTree(dir *os.Root, fresh, base string, entries []entry) error {
 	n, err := d.currentNote()
 	if err == nil && n == nil {
 		err = d.claim(dir, base)
@@ -50,14 +49,16 @@ func (d *download) replaceTree(dir *os.Root, fresh, base string) error {
 	if err != nil {
 		return err
 	}
-	if info, err := dir.Lstat(base); n == nil || err != nil || !info.IsDir() {
+	if n == nil {
 		return swap(dir, fresh, base)
 	}
-	aside, err := d.beginExchange(dir, fresh, base, *n)
-	if err == nil {
-		err = swap(dir, aside, base)
+	if info, err := dir.Lstat(base); err == nil && info.IsDir() {
+		return d.mergeTree(dir, fresh, base, n, entries)
 	}
-	return errors.Join(err, d.finishExchange(dir, base))
+	if err := keepRewritten(dir, base, n); err != nil {
+		return err
+	}
+	return swap(dir, fresh, base)
 }
 
 // claim records ownership before the directory is moved into place, because a directory without a note is never replaced.

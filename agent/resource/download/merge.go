@@ -1,0 +1,154 @@
+package download
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/writers"
+)
+
+// merge moves a newly unpacked tree into the installed one, entry by entry. Exchanging the two would take the working directory and
+// the data of a running service away. Every step can be repeated, so the next attempt finishes an interrupted merge.
+type merge struct {
+	fresh, tree *os.Root
+	aside       *aside
+	nested      nestedPaths
+	// archived has the entries of the installed archive, and live those of either archive as they are now.
+	archived, live map[string]entry
+	open           map[string]writers.Writer
+	// repair means that the archive is the same. Intact files then keep their inodes, so that no service restarts for them.
+	repair bool
+}
+
+// mergeTree merges the directory fresh, which has the entries, into base. It updates the times of entries that it leaves in place.
+func (d *download) mergeTree(dir *os.Root, fresh, base string, n *note, entries []entry) (err error) {
+	m := &merge{
+		aside: &aside{dir: dir, base: base}, nested: d.nested, archived: byName(n.Entries),
+		open: writers.Of(d.host, d.want.Path), repair: d.installed(n),
+	}
+	wanted := byName(entries)
+	live, err := listWithSums(dir, base, func(name string) bool { return !has(m.archived, name) && !has(wanted, name) })
+	if err != nil {
+		return err
+	}
+	m.live = byName(live)
+	if m.fresh, err = dir.OpenRoot(fresh); err != nil {
+		return err
+	}
+	defer m.fresh.Close()
+	if m.tree, err = dir.OpenRoot(base); err != nil {
+		return err
+	}
+	defer m.tree.Close()
+	m.removeObsolete(live, wanted)
+	if err := m.installAll(entries); err != nil {
+		return err
+	}
+	top, err := m.tree.Open(".")
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Syncfs(int(top.Fd())), top.Close())
+}
+
+// disposable reports whether an entry holds nothing but what the installed archive put there.
+func (m *merge) disposable(e entry) bool {
+	return e.sameContent(m.archived[e.Name]) && !has(m.open, e.Name)
+}
+
+// removeObsolete removes what only the installed archive has. What was changed since stays, like an added file.
+func (m *merge) removeObsolete(live []entry, wanted map[string]entry) {
+	for _, e := range slices.Backward(live) {
+		listed := e.directory() && m.nested.cover(e.Name)
+		if wanted[e.Name].kind() == e.kind() || listed || !m.disposable(e) {
+			continue
+		}
+		// This fails for a directory that still holds something, as intended.
+		if m.tree.Remove(e.Name) == nil {
+			delete(m.live, e.Name)
+		}
+	}
+}
+
+// installAll installs the entries, of which each directory precedes its contents.
+func (m *merge) installAll(entries []entry) error {
+	settled := "/" // the prefix of entries that were dealt with along with their directory
+	for i := range entries {
+		e := &entries[i]
+		if strings.HasPrefix(e.Name, settled) {
+			continue
+		}
+		var err error
+		if e.directory() && m.live[e.Name].kind() == e.kind() {
+			err = m.restoreDirectory(*e)
+		} else {
+			settled, err = e.Name+"/", m.install(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restoreDirectory gives an existing directory the archive's owner and mode, unless the manifest lists it.
+func (m *merge) restoreDirectory(e entry) error {
+	if m.live[e.Name] == e || m.nested.cover(e.Name) {
+		return nil
+	}
+	f, err := m.tree.OpenFile(e.Name, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Chown(int(e.UID), int(e.GID)), f.Chmod(conffile.Mode(e.Mode)), f.Close())
+}
+
+// install puts a file, a link or a whole directory in its place.
+func (m *merge) install(e *entry) error {
+	now, exists := m.live[e.Name]
+	intact := now.sameContent(*e) && now.Mode == e.Mode && now.UID == e.UID && now.GID == e.GID
+	inUse := has(m.open, e.Name)
+	switch {
+	case !exists:
+	case intact && (m.repair || inUse):
+		e.Time = now.Time
+		return nil
+	case !now.directory() && m.disposable(now), now.sameContent(*e) && !inUse:
+	case m.nested.cover(e.Name):
+		return nil
+	default:
+		if err := m.aside.take(m.tree, e.Name); err != nil {
+			return err
+		}
+	}
+	return move(m.fresh, m.tree, e.Name)
+}
+
+// move renames an entry from one tree to the same place in another. Links cannot lead it out of either.
+func move(from, to *os.Root, name string) error {
+	parent, base := path.Dir(name), path.Base(name)
+	if err := to.MkdirAll(parent, 0o755); err != nil {
+		return err
+	}
+	source, err := from.OpenFile(parent, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := to.OpenFile(parent, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	if err := unix.Renameat(int(source.Fd()), base, int(target.Fd()), base); err != nil {
+		return &fs.PathError{Op: "move", Path: name, Err: err}
+	}
+	return nil
+}
