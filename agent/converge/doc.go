@@ -11,5 +11,7 @@
 //   - A run on a converged machine applies nothing and reports no change.
 //   - A failed resource is retried after 1 s, doubling up to 60 s. All resources are checked about once a minute, and
 //     immediately when the desired state changes.
+//   - A repair that is undone again and again fails as contested, and is not repeated, unless the machine depends on it for its
+//     safety, its connections or its services. The failure ends by itself.
 //   - Runs never overlap, and each run uses one desired state.
 package converge

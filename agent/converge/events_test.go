@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -167,47 +166,6 @@ func TestAuditTouchesNothing(t *testing.T) {
 		}
 		if a.times()+b.times() != 0 {
 			t.Error("something was applied")
-		}
-	})
-}
-
-func TestFightIsSlowedDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := start(t)
-		a := newHeard("a/1")
-		g.set(t, "one", a)
-		for range 10 * 60 * 5 { // ten minutes, every 200 ms
-			a.spoil()
-			g.Touch(a.trigger())
-			time.Sleep(200 * time.Millisecond)
-		}
-		if n := a.times(); n > 30 {
-			t.Errorf("%d repairs within ten minutes", n)
-		}
-		g.mu.Lock()
-		var said []string
-		for _, r := range g.reports {
-			for _, c := range r.Changes {
-				if c.Error != "" {
-					said = append(said, c.Error)
-				}
-			}
-		}
-		g.mu.Unlock()
-		if len(said) < 2 || len(said) > 8 || !strings.Contains(said[0], "something else changes it too") {
-			t.Errorf("said %q", said)
-		}
-		// Once the other one has given up, a repair is quick again.
-		time.Sleep(10 * time.Minute)
-		a.spoil()
-		g.Touch(a.trigger())
-		time.Sleep(300 * time.Millisecond)
-		before := a.times()
-		a.spoil()
-		g.Touch(a.trigger())
-		time.Sleep(300 * time.Millisecond)
-		if a.times() != before+1 {
-			t.Error("still slow")
 		}
 	})
 }

@@ -1,6 +1,9 @@
 package converge
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Resource is one thing on the machine that is kept as desired.
 type Resource interface {
@@ -43,6 +46,20 @@ type Divisible interface {
 // it starts with the complete change. An existing service that is down does not wait.
 type Newcomer interface {
 	New(ctx context.Context) (bool, error)
+}
+
+// Service is implemented by resources that keep a program running, and so can come to differ without anything changing them.
+type Service interface {
+	// Down reports whether it should run and does not.
+	Down(ctx context.Context) bool
+	// Crashed reports whether it is down although nothing has stopped it since the given time, which may be zero.
+	Crashed(ctx context.Context, since time.Time) bool
+}
+
+// Opposed is implemented by resources that may be able to tell what keeps changing them.
+type Opposed interface {
+	// Opponent names it, or returns "". It is called only after Check found a difference.
+	Opponent(ctx context.Context) string
 }
 
 // UnitReader is implemented by resources whose Check reads systemd units. A run fetches all of them in one query.
@@ -117,6 +134,8 @@ type SavedFile struct {
 // Diff describes a difference for operators, in at most 4 KiB and with secrets redacted.
 type Diff struct {
 	Text string
+	// Part says what differs, if the resource covers things that come and go. Repairs of different parts are not repetitions.
+	Part string
 }
 
 // Empty reports whether nothing differs.

@@ -166,16 +166,35 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 			o.Diff, o.Err = bounded(diff.Text), why
 		}
 	}
-	if cause := firstOf(s.graph.needs[i], s.failed); cause >= 0 && w.apply {
+	if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
 		held(blocked(&s.run.Outcomes[cause]))
 	} else if with := s.waitsWith(ctx, i); with >= 0 {
 		held(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
 	} else {
-		w.checkAndApply(ctx, i, r, &o)
+		w.checkAndRepair(ctx, s, i, &o)
 		s.waitIfMissing(i, &o)
 	}
 	s.moved[i] = o.Changed || o.Err == nil && last.Err != nil || o.Waits() && o.Diff != last.Diff
 	return o
+}
+
+// blocker returns the failed predecessor that blocks a resource, or -1. A contested one may stay so for long, so it only keeps
+// running services from being restarted for it. One that is down must still be started.
+func (s *pass) blocker(ctx context.Context, i int) int {
+	fought := -1
+	for _, j := range s.graph.needs[i] {
+		switch {
+		case !s.failed[j]:
+		case !contested(s.run.Outcomes[j].Err):
+			return j
+		case fought < 0:
+			fought = j
+		}
+	}
+	if service, ok := s.resources[i].(Service); ok && fought >= 0 && !service.Down(ctx) {
+		return fought
+	}
+	return -1
 }
 
 // units returns the systemd units that the picked resources read, in order.
@@ -204,8 +223,9 @@ func firstOf(indices []int, set []bool) int {
 	return -1
 }
 
-// checkAndApply checks, applies and checks again.
-func (w *worker) checkAndApply(ctx context.Context, i int, r Resource, o *Outcome) {
+// checkAndRepair checks a resource and applies it if it differs, unless that would only continue a fight.
+func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome) {
+	r, f := s.resources[i], &s.fights[i]
 	diff, err := w.check(ctx, i, r)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot check: %w", err)
@@ -213,13 +233,32 @@ func (w *worker) checkAndApply(ctx context.Context, i int, r Resource, o *Outcom
 	}
 	o.Diff = bounded(diff.Text)
 	if diff.Empty() {
+		o.Err = f.matches(r, time.Now())
 		return
 	}
+	// A difference that follows from the change of a predecessor is that one's affair.
+	undone := w.apply && s.right[i] && firstOf(s.graph.before[i], s.moved) < 0 && !crashed(ctx, r, f.last())
+	if undone && f.yields(ctx, r, diff, time.Now()) {
+		o.Err = f.failure
+		return
+	}
+	w.change(ctx, i, r, o)
+	if o.Changed && undone {
+		f.repaired(r, time.Now())
+	}
+	if o.Changed && f.failure != nil && persistent(r) {
+		o.Err = f.failure
+	}
+}
+
+// change applies a resource that differs, if the worker may, and checks it again.
+func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	if w.audit {
 		o.Err = ErrAudit
 		return
 	}
 	if !w.apply {
+		var err error
 		if o.Interrupts, err = interrupts(ctx, r); err != nil {
 			o.Interrupts = "not known: " + bounded(err.Error())
 		}
@@ -286,6 +325,11 @@ func bounded(s string) string {
 		s = s[:maxDiff-4] + "\n..."
 	}
 	return strings.ToValidUTF8(s, "?")
+}
+
+// retried reports whether the failure is that of an attempt, and not only of a look at the resource.
+func (o *Outcome) retried() bool {
+	return o.Changed || !errors.Is(o.Err, ErrAudit) && !contested(o.Err)
 }
 
 // change converts the outcome for a report.

@@ -3,14 +3,11 @@ package converge
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -56,7 +53,7 @@ type Report struct {
 	// First says that this was the first run of its epoch.
 	First bool
 	Run   *Run
-	// Changes lists what the run changed, and the differences and failures that are new since the previous run.
+	// Changes lists what the run changed or failed to change, and the differences that are new since the previous run.
 	Changes []*agentv1.ResourceChange
 }
 
@@ -90,6 +87,7 @@ type history struct {
 	last   []Outcome
 	right  []bool
 	failed []string
+	fights []fight
 }
 
 // New returns a Runner with nothing to do.
@@ -152,7 +150,9 @@ func newPlan(d Plan) (*plan, error) {
 	}
 	n := len(ordered)
 	p := &plan{epoch: d.Epoch, audit: d.Audit, wait: d.Wait, resources: ordered, graph: g,
-		schedule: schedule{places: make([]place, n)}, history: history{last: make([]Outcome, n), right: make([]bool, n), failed: make([]string, n)}}
+		schedule: schedule{places: make([]place, n)},
+		history:  history{last: make([]Outcome, n), right: make([]bool, n), failed: make([]string, n), fights: make([]fight, n)},
+	}
 	for i := range ordered {
 		p.last[i].Resource = g.names[i]
 	}
@@ -355,12 +355,12 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		}
 		o.Drift = o.Diff != "" && p.right[i] && !p.predecessorChanged(i, run)
 		if !o.Waits() {
-			p.right[i] = o.Err == nil
+			p.right[i] = o.Err == nil || contested(o.Err)
 		}
 		p.last[i] = *o
 		_, blocked := errors.AsType[*blockedError](o.Err)
 		r.mu.Lock()
-		strikes, slow := p.schedule.reschedule(i, o, blocked || o.Waits(), run.Ended), p.schedule.places[i].slow
+		p.schedule.reschedule(i, o, blocked || o.Waits(), run.Ended)
 		r.mu.Unlock()
 		switch {
 		case blocked, errors.Is(o.Err, ErrPending):
@@ -376,11 +376,12 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 			if errors.Is(o.Err, ErrAudit) {
 				reason = o.Diff
 			}
-			if p.failed[i] == reason {
+			if p.failed[i] != reason {
+				p.failed[i] = reason
+				r.config.Logger.Error("resource failed", "resource", o.Resource, "drift", o.Drift, "error", o.Err)
+			} else if !o.retried() {
 				continue
 			}
-			p.failed[i] = reason
-			r.config.Logger.Error("resource failed", "resource", o.Resource, "drift", o.Drift, "error", o.Err)
 		case o.Changed:
 			p.failed[i] = ""
 			r.config.Logger.Info("resource changed", "resource", o.Resource, "drift", o.Drift)
@@ -389,11 +390,6 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 			continue
 		}
 		report.Changes = append(report.Changes, o.change(run.Ended))
-		if strikes > 0 {
-			fight := fmt.Sprintf("repaired %d times in a row: something else changes it too; it is repaired after %s from now on", strikes, slow)
-			r.config.Logger.Warn("resource keeps drifting", "resource", o.Resource, "repairs", strikes, "pause", slow)
-			report.Changes = append(report.Changes, &agentv1.ResourceChange{Resource: o.Resource, Drift: true, At: timestamppb.New(run.Ended), Error: fight})
-		}
 	}
 	return report
 }

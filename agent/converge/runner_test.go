@@ -186,8 +186,8 @@ func TestFailureHoldsBackOnlyWhatDepends(t *testing.T) {
 		if len(r.Changes) != 2 || r.Changes[0].Error != "no disk" {
 			t.Errorf("changes %v, want the failure of a/1 and the change of d/1", r.Changes)
 		}
-		if again := g.wake(); len(again.Changes) != 0 {
-			t.Errorf("the same failure is reported again: %v", again.Changes)
+		if again := g.wake(); len(again.Changes) != 1 {
+			t.Errorf("got %v, want the failed retry alone", again.Changes)
 		}
 		a.applyErr = nil
 		if again := g.wake(); again.Run.Err() != nil || again.Run.Changed() != 3 {

@@ -10,12 +10,12 @@ const (
 	settleTime = 100 * time.Millisecond
 	// pendingRetry is the interval at which a resource that waits for another machine is checked.
 	pendingRetry = 500 * time.Millisecond
-	// A resource that drifts within fightWindow of a repair may be contested by another program. After fightStrikes such repairs,
-	// checks are delayed by fightFirst, doubling up to fightLast.
-	fightWindow  = 30 * time.Second
-	fightStrikes = 5
-	fightFirst   = time.Second
-	fightLast    = time.Minute
+	// After relapses repairs, each within relapseWindow of the last, checks are delayed by slowFirst, doubling up to slowLast. That
+	// paces the starts of a service that keeps crashing.
+	relapseWindow = 30 * time.Second
+	relapses      = 5
+	slowFirst     = time.Second
+	slowLast      = time.Minute
 	// After stormSize bursts of events less than calm apart, a resource is checked only every stormPace.
 	stormSize = 20
 	stormPace = 2 * time.Second
@@ -119,9 +119,8 @@ func (s *schedule) clearEvents(i int) {
 	s.places[i].touched = time.Time{}
 }
 
-// reschedule schedules a resource according to its outcome. A blocked resource gets no retry; it is checked when it is unblocked. If
-// repairs were just slowed down, the result is their number in a row.
-func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) (strikes int) {
+// reschedule schedules a resource according to its outcome. A blocked resource gets no retry; it is checked when it is unblocked.
+func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	p := &s.places[i]
 	switch {
 	case blocked:
@@ -137,16 +136,13 @@ func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) (s
 		p.retry, p.wait = time.Time{}, 0
 	}
 	if !o.Changed || !o.Drift {
-		return 0
+		return
 	}
-	if p.strikes > 0 && now.Sub(p.repaired) > fightWindow+2*p.slow {
+	if now.Sub(p.repaired) > relapseWindow+2*p.slow {
 		p.strikes, p.slow = 0, 0
 	}
 	p.repaired = now
-	p.strikes++
-	if p.strikes < fightStrikes || p.slow == fightLast {
-		return 0
+	if p.strikes++; p.strikes >= relapses {
+		p.slow = min(max(2*p.slow, slowFirst), slowLast)
 	}
-	p.slow = min(max(2*p.slow, fightFirst), fightLast)
-	return p.strikes
 }

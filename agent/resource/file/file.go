@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/internal/writers"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -131,6 +132,17 @@ func (f *file) Check(ctx context.Context) (converge.Diff, error) {
 		text, err = conffile.Check(f.host, &f.want, &conffile.Seen{})
 	}
 	return converge.Diff{Text: text}, err
+}
+
+// Opponent implements converge.Opposed.
+func (f *file) Opponent(ctx context.Context) string {
+	if w, ok := writers.Of(f.host, f.want.Path)["."]; ok {
+		return w.String()
+	}
+	if units, err := f.pool.StartedWith(ctx, f.want.Path); err == nil && len(units) > 0 {
+		return "something (perhaps " + strings.Join(units, " or ") + ", which uses the file)"
+	}
+	return ""
 }
 
 // Apply implements converge.Resource.

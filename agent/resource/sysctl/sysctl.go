@@ -2,6 +2,7 @@ package sysctl
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -110,7 +111,7 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	diffs := []string{text}
+	diffs, part := []string{text}, ""
 	err = r.eachLiveValue(func(_ *os.Root, p parameter, file, now string, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -118,11 +119,12 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 		case err != nil:
 			return err
 		case !Same(now, p.value):
+			part = cmp.Or(part, file) // A pattern also matches interfaces that appear later.
 			diffs = append(diffs, file+":\n-"+now+"\n+"+p.value)
 		}
 		return nil
 	})
-	return converge.Diff{Text: textdiff.Join(diffs...)}, err
+	return converge.Diff{Text: textdiff.Join(diffs...), Part: part}, err
 }
 
 // Apply implements converge.Resource. It records the original values first. A failing parameter does not block the others.
