@@ -5,7 +5,8 @@
 //	surface.txt      messages, calls, REST routes, exported Go names, commands, flags, defaults of manifests: one per line, with
 //	                 their parts below
 //	manifests.txtar  manifests that it accepted
-//	cluster.txtar    the data of a server and an agent after replaying testdata/history, and the CLI's output for it
+//	cluster.txtar    the data of a server and an agent after living through testdata/history, the state that the server's log
+//	                 gave, and the CLI's output for it
 //
 // Record a release once, from its own source tree, and never edit the result:
 //

@@ -32,6 +32,7 @@ import (
 // Folders in cluster.txtar; its other files are what the command line of their name printed.
 const (
 	serverFolder = "server.tar.gz"
+	stateFolder  = "state.tar.gz"
 	agentFolder  = "agent.tar.gz"
 	agentState   = "agent.json"
 )
@@ -47,6 +48,7 @@ func TestServerFolder(t *testing.T) {
 			dir := t.TempDir()
 			unpack(t, kept, serverFolder, dir)
 			m := start(t, dir, t.TempDir())
+			m.replayed(kept)
 			for _, f := range kept.Files {
 				if command, ok := strings.CutPrefix(f.Name, "provisionr "); ok {
 					was, is := surface{}, surface{}
@@ -134,6 +136,9 @@ func stateOf(t *testing.T, dir string) string {
 
 var columns = regexp.MustCompile(` {3,}`)
 
+// changeable matches the fields of JSON that must stay filled but may change: sentences for people, and the position in the log.
+var changeable = regexp.MustCompile(`(\.(message|reason|next|effect|outlook\[\d+\])|^\.version\.index)$`)
+
 // printed adds what a command printed: every value of JSON, else the first line, which has the columns of a table.
 func (s surface) printed(t *testing.T, thing, text string) {
 	t.Helper()
@@ -164,6 +169,9 @@ func (s surface) value(thing, at string, value any) {
 		}
 	case nil:
 	default:
+		if v != "" && changeable.MatchString(at) {
+			v = "filled"
+		}
 		s.add(thing, strings.TrimPrefix(at, "."), fmt.Sprint(v))
 	}
 }

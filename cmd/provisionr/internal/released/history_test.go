@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,8 +25,12 @@ func printed() []string {
 	lines := []string{"get events -o wide", "cluster members -o wide", "dns records -o wide", "dns keys -o wide", "dns ds lab.example.org"}
 	for _, kind := range []string{
 		"pools", "machines --gone", "slots", "zones", "networks", "providers", "vpns", "vpn-peers", "secrets", "users", "tokens",
+		"workflows", "workflow-runs",
 	} {
 		lines = append(lines, "get "+kind+" -o wide", "get "+kind+" -o json")
+	}
+	for _, pool := range []string{"db", "halted", "undone", "canary"} {
+		lines = append(lines, "rollout history "+pool+" -o json", "rollout status "+pool+" -o json")
 	}
 	return lines
 }
@@ -55,6 +60,9 @@ func TestRecordFolders(t *testing.T) {
 	m.run("only for tests, too", "secret", "set", "db-password", "-")
 	m.run("", "dns", "roll", "lab.example.org")
 	m.until("get pools web -o json", `"state": "ready"`)
+	m.rollouts()
+	m.workflows()
+	m.revocation()
 
 	m.run("", "machine", "reboot", "web-1", "--reason", "a new kernel")
 	index := m.quiet()
@@ -68,24 +76,77 @@ func TestRecordFolders(t *testing.T) {
 		}
 		kept.Files = append(kept.Files, txtar.File{Name: "provisionr " + line, Data: out})
 	}
-	agents, err := filepath.Glob(filepath.Join(machines, "*"))
+	// Only the machines of the pool web have secrets.
+	agents, err := filepath.Glob(filepath.Join(machines, "*", "etc", "secrets"))
 	if err != nil || len(agents) == 0 {
 		t.Fatalf("no agent: %v", err)
 	}
 	agent := t.TempDir()
 	for _, part := range agentParts {
-		if err := os.CopyFS(filepath.Join(agent, part), os.DirFS(filepath.Join(agents[0], part))); err != nil {
+		if err := os.CopyFS(filepath.Join(agent, part), os.DirFS(filepath.Join(agents[0], "..", "..", part))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	pack(t, kept, agentFolder, agent)
 	kept.Files = append(kept.Files, txtar.File{Name: agentState, Data: compact(t, []byte(stateOf(t, agent)))})
+	pack(t, kept, stateFolder, m.saveState())
 	if now := m.quiet(); now != index {
 		t.Fatalf("the state changed from %s to %s meanwhile: record again", index, now)
 	}
 	m.stop()
 	pack(t, kept, serverFolder, dir)
 	keep(t, "cluster.txtar", txtar.Format(kept))
+}
+
+// rollouts leaves one rollout done, one halted, one rolled back and one waiting for approval. On the way, machines are replaced
+// and removed, a pool is scaled by its schedule, and one expires.
+func (m *member) rollouts() {
+	m.Helper()
+	third := history(m.T, "third.yaml")
+	m.run(third, "apply", "--yes", "-f", "-")
+	m.run("", "wait", "pool/brief", "--for", "deleted")
+	third = strings.NewReplacer(
+		"ttl: 15s", "ttl: 87600h",
+		// No file can be written below another file.
+		"/etc/app.conf", "/etc/hosts/app.conf",
+		"content: first", "content: second",
+	).Replace(third)
+	m.run(third, "apply", "--yes", "--no-wait", "-f", "-")
+	m.run("", "rollout", "status", "db", "--wait")
+	m.run("", "machine", "replace", "db-2", "--yes")
+	m.until("get machines --gone -o wide", "db-2 .* gone")
+	m.run("", "wait", "pool/db")
+	m.run("", "machine", "remove", "db-3", "--yes")
+	m.until("get machines --gone -o wide", "db-3 .* gone")
+	m.until("rollout status", "halted .* halted ")
+	m.until("get events -o json", "RolloutUndone")
+	m.run("", "wait", "pool/undone")
+	m.run("", "rollout", "pause", "runners", "--reason", "a freeze")
+}
+
+// workflows leaves a run that has succeeded, one that was rejected and one that waits for approval.
+func (m *member) workflows() {
+	m.Helper()
+	start := func() (run string) {
+		m.run("", "workflow", "run", "visit", "-p", "pool=db", "--detach")
+		return m.until("workflow runs", `(visit-\d+) .* waiting`)[1]
+	}
+	// Only users may answer.
+	m.run("", "user", "issue-cert", "ann", "--out", m.TempDir(), "--add-context", "ann")
+	m.run("", "workflow", "approve", start(), "--yes", "--context", "ann")
+	m.until("workflow runs", "visit.* succeeded")
+	m.run("", "workflow", "reject", start(), "--message", "not today", "--context", "ann")
+	m.until("workflow runs", "visit.* rejected")
+	start()
+}
+
+// revocation revokes a user's certificate, and leaves a token for one pool.
+func (m *member) revocation() {
+	m.Helper()
+	dir := m.TempDir()
+	m.run("", "user", "issue-cert", "bob", "--out", dir)
+	m.run("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"))
+	m.run("", "token", "create", "db", "--user", "bob", "--pool", "db")
 }
 
 // quiet waits until nothing changes any more, and returns the last change.
@@ -122,16 +183,16 @@ func history(t *testing.T, name string) string {
 	return string(data)
 }
 
-// until waits until a command prints a text.
-func (m *member) until(command, text string) {
+// until waits until a command prints something that matches a regular expression, and returns the match with its groups.
+func (m *member) until(command, pattern string) (match []string) {
 	m.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		out := m.run("", strings.Fields(command)...)
-		if strings.Contains(out, text) {
-			return
+		if match = regexp.MustCompile(pattern).FindStringSubmatch(out); match != nil {
+			return match
 		}
 		if time.Now().After(end) {
-			m.Fatalf("provisionr %s has no %s:\n%s", command, text, out)
+			m.Fatalf("provisionr %s has no %s:\n%s", command, pattern, out)
 		}
 	}
 }

@@ -47,8 +47,10 @@ func start(t *testing.T, dir, machines string) *member {
 	c := server.Config{
 		Name: "s1", DataDir: dir, CacheDir: t.TempDir(), AgentDir: agents, Advertise: "127.0.0.1", Listen: []netip.Addr{loopback},
 		Ports: m.ports, Version: "test", Logger: slog.New(slog.NewTextHandler(t.Output(), nil)), Bootstrap: true,
-		Admin: func(server.Credentials) error { return nil },
-		Ready: func() { close(ready); <-acting.Done() },
+		// No machine of this network ever calls, but a pool is refused unless its machines could.
+		NetworkHosts: map[string]string{"rack": "10.78.0.1"},
+		Admin:        func(server.Credentials) error { return nil },
+		Ready:        func() { close(ready); <-acting.Done() },
 		Simulate: func(ctx context.Context, m sim.Machine) error {
 			return simulated.Run(ctx, simulated.Machine{UserData: m.UserData, Version: "test", Dir: machines})
 		},

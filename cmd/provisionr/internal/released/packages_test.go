@@ -18,7 +18,8 @@ const module = "github.com/provisionr/provisionr/"
 // libraries adds the exported names of the Go packages that others may import, with their types.
 func (s surface) libraries(t *testing.T) {
 	t.Helper()
-	list := exec.Command("go", "list", "-deps", "-export", "-json=ImportPath,Export,DepOnly", module+"proto/...", module+"dnsserver/...")
+	list := exec.Command("go", "list", "-deps", "-export", "-json=ImportPath,Export,DepOnly",
+		module+"proto/...", module+"dnsserver/...", module+"client")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {

@@ -1,0 +1,67 @@
+package released
+
+import (
+	"bytes"
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	"golang.org/x/tools/txtar"
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+const snapshotFile = "snapshot"
+
+// saveState returns a folder with a snapshot of the member's state.
+func (m *member) saveState() (dir string) {
+	m.Helper()
+	dir = m.TempDir()
+	m.run("", "cluster", "snapshot", "save", filepath.Join(dir, snapshotFile))
+	return dir
+}
+
+// replayed fails unless the log of a release has given the member exactly the state that it gave the release. Servers of
+// two releases would otherwise drift apart in one cluster.
+func (m *member) replayed(kept *txtar.Archive) {
+	m.Helper()
+	if !slices.ContainsFunc(kept.Files, func(f txtar.File) bool { return f.Name == stateFolder }) {
+		return // The oldest recording has none.
+	}
+	dir := m.TempDir()
+	unpack(m.T, kept, stateFolder, dir)
+	want, got := m.rows(dir), m.rows(m.saveState())
+	last := want[0].GetHeader().GetVersion().GetIndex()
+	// A server that starts records its own addresses, which advances the zones.
+	got[1].GetCluster().ZoneIndex = want[1].GetCluster().GetZoneIndex()
+	changedByStart := func(r *raftlogv1.SnapshotRecord) bool {
+		frame := r.GetHeader() != nil || r.GetEnd() != 0
+		added := cmp.Or(r.GetAppliedRequest().GetVersion(), r.GetObject().GetEvent().GetVersion()).GetIndex() > last
+		return frame || added || r.GetObject().GetMember() != nil
+	}
+	want, got = slices.DeleteFunc(want, changedByStart), slices.DeleteFunc(got, changedByStart)
+	if diff := gocmp.Diff(want, got, protocmp.Transform()); diff != "" {
+		m.Errorf("the log gives another state (-want +got):\n%s", diff)
+	}
+}
+
+// rows reads the snapshot in a folder. It begins with the header and the cluster.
+func (m *member) rows(dir string) (rows []*raftlogv1.SnapshotRecord) {
+	m.Helper()
+	data, err := os.ReadFile(filepath.Join(dir, snapshotFile))
+	if err != nil {
+		m.Fatal(err)
+	}
+	for in := bytes.NewReader(data); in.Len() > 0; {
+		row := &raftlogv1.SnapshotRecord{}
+		if err := protodelim.UnmarshalFrom(in, row); err != nil {
+			m.Fatal(err)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
