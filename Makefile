@@ -137,10 +137,15 @@ e2e-slow:
 e2e-rest:
 	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 3 -skip $(SLOW)'|'$(HEAVY) ./e2e
 
+# The upgrade tests start from these releases.
+.PHONY: released
+released: $(BIN)/released/1c7d63c/provisionr $(BIN)/released/ca57c95/provisionr ## Build the earlier releases, into bin/released/
+$(BIN)/released/%/provisionr:
+	@source=$$(mktemp -d) && trap 'rm -r $$source' EXIT && git archive $* | tar -xC $$source && \
+		$(MAKE) --no-print-directory -C $$source build VERSION=$* BIN=$(abspath $(@D))
+
 .PHONY: test-machine-long
-test-machine-long: build ## Run the tests that boot real machines at full depth (root, long)
-	@# The upgrade test builds the previous release in a namespace without network.
-	mkdir -p $(BIN)/previous && git archive ca57c95 go.mod go.sum | tar -xC $(BIN)/previous && go -C $(BIN)/previous mod download
+test-machine-long: build released ## Run the tests that boot real machines at full depth (root, long)
 	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
 
 # The suites of e2e/console: $(call console,SUITE).

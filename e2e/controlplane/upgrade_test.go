@@ -12,15 +12,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The commit and the feature level of the previous release.
-const previousCommit, previousLevel = "ca57c95", 4
-
+// TestUpgradeAndRollback starts from each release that `make released` builds.
 func TestUpgradeAndRollback(t *testing.T) {
-	dir := t.TempDir()
-	// There is no network here, so the modules of that commit must be in the module cache.
-	shell(t, "git -C ../.. archive %s | tar -xC %s; cd %[2]s; go build -trimpath -ldflags='-s -w' ./cmd/provisionr", previousCommit, dir)
-	previousRelease := dir + "/provisionr"
+	for _, r := range []struct {
+		commit string
+		level  uint32
+	}{{"1c7d63c", 5}, {"ca57c95", 4}} {
+		t.Run(r.commit, func(t *testing.T) { upgradeAndRollBack(t, "../../bin/released/"+r.commit+"/provisionr", r.level) })
+	}
+}
 
+func upgradeAndRollBack(t *testing.T, previousRelease string, previousLevel uint32) {
 	t.Run("with agents", func(t *testing.T) {
 		// Simulated machines live in the process of their owner. It is never restarted and accepts no agents itself, so agents
 		// of the previous release have their sessions with the three servers that change.
