@@ -1,0 +1,109 @@
+package findings
+
+import (
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// answer is what the API says about a pool.
+type answer struct {
+	*provisionrv1.Pool
+	*provisionrv1.ListProofsResponse
+}
+
+// healthy has three ready machines. Each proves os about itself, and peer.dns about the other two.
+func healthy() answer {
+	a := answer{
+		&provisionrv1.Pool{
+			Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Size: 3}, Status: &provisionrv1.PoolStatus{State: "ready"},
+		},
+		&provisionrv1.ListProofsResponse{},
+	}
+	ids := []string{"web-1", "web-2", "web-3"}
+	for _, id := range ids {
+		a.Machines = append(a.Machines, &provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: id}, Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY},
+		})
+		for _, observer := range ids {
+			p := &provisionrv1.Proof{Machine: id, Observer: observer, Assumption: "peer.dns", State: provisionrv1.ProofState_PROOF_STATE_PROVEN}
+			if observer == id {
+				p.Assumption = "os"
+			}
+			a.Proofs = append(a.Proofs, p)
+		}
+	}
+	return a
+}
+
+func (a answer) silence(observer string) {
+	for _, p := range a.Proofs {
+		if p.Observer == observer {
+			p.State, p.Missing = 0, &provisionrv1.MissingProof{Reason: "not connected", Observed: timestamppb.Now(), Last: p.State}
+		}
+	}
+}
+
+func TestSheetHoldsOnlyIfEverythingIsUp(t *testing.T) {
+	const unprovable = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE
+	for _, c := range []struct {
+		name   string
+		change func(a answer)
+		holds  bool
+		// totals are proven, unprovable, missing and failed.
+		totals Totals
+	}{
+		{"healthy", func(answer) {}, true, Totals{6}},
+		{"silent machine", func(a answer) { a.silence("web-2") }, false, Totals{5, 0, 1}},
+		{"only silent peers", func(a answer) { a.silence("web-2"); a.silence("web-3") }, false, Totals{3, 0, 3}},
+		{"one peer objects", func(a answer) { a.Proofs[1].State = provisionrv1.ProofState_PROOF_STATE_FAILED }, false, Totals{5, 0, 0, 1}},
+		{"unprovable", func(a answer) { a.Proofs[0].State = unprovable }, false, Totals{5, 0, 0, 1}},
+		{"unprovable and allowed", func(a answer) {
+			a.Proofs[0].State, a.Spec.Verify = unprovable, &provisionrv1.VerifyPolicy{Unprovable: []string{"os"}}
+		}, true, Totals{5, 1}},
+		{"one machine without proofs", func(a answer) { a.Proofs = a.Proofs[3:] }, false, Totals{4, 0, 2}},
+		{"no proofs", func(a answer) { a.Proofs = nil }, false, Totals{}},
+		{"no machines", func(a answer) { a.Machines, a.Proofs = nil, nil }, false, Totals{}},
+		{"size 0", func(a answer) { a.Machines, a.Proofs, a.Spec.Size = nil, nil, 0 }, true, Totals{}},
+		{"too few machines", func(a answer) { a.Spec.Size = 4 }, false, Totals{6}},
+		{"pool-wide check", func(a answer) { a.Status.State = "degraded" }, false, Totals{6}},
+		{"unreachable, on older servers", func(a answer) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_UNREACHABLE }, false, Totals{6}},
+		{"still converging", func(a answer) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_CONVERGING }, false, Totals{6}},
+		{"cannot take a change", func(a answer) { a.Machines[0].Status.Failure = &provisionrv1.Failure{} }, false, Totals{6}},
+		{"warning", func(a answer) { a.Machines[0].Status.Warnings = []*provisionrv1.Failure{{}} }, true, Totals{6}},
+		{"surplus machine leaves", func(a answer) {
+			a.silence("web-3")
+			a.Spec.Size, a.Machines[2].Status.Phase = 2, provisionrv1.Phase_PHASE_TERMINATING
+		}, true, Totals{4}},
+	} {
+		a := healthy()
+		c.change(a)
+		s := NewSheet(a.Pool, a.ListProofsResponse)
+		if got := s.Totals(s.Machines...); s.Holds() != c.holds || got != c.totals {
+			t.Errorf("%s: got %t with %v, want %t with %v", c.name, s.Holds(), got, c.holds, c.totals)
+		}
+	}
+}
+
+func TestGapsNameEachSilentMachineOnce(t *testing.T) {
+	a := healthy()
+	a.silence("web-2")
+	a.silence("web-3")
+	got := ""
+	for _, g := range NewSheet(a.Pool, a.ListProofsResponse).Gaps() {
+		got += fmt.Sprint(g.Slot, g.Assumptions, " ")
+	}
+	if want := "web-2[peer.dns os] web-3[os] "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestFiguresOfOlderServers(t *testing.T) {
+	p := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Size: 200}, Status: &provisionrv1.PoolStatus{Behind: 199}}
+	if got, want := Figures(p), "199 of 200 ready, 0 up to date"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

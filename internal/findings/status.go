@@ -1,0 +1,134 @@
+package findings
+
+import (
+	"cmp"
+	"fmt"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Headline is the one line that people see first, such as `web-1: service/nginx.service: unknown directive "lisen"`. The slot may
+// be empty.
+func Headline(slot string, f *provisionrv1.Failure) string {
+	line := f.GetCause()
+	for _, prefix := range []string{f.GetSubject(), slot} {
+		if prefix != "" {
+			line = prefix + ": " + line
+		}
+	}
+	return line
+}
+
+// Name is a machine's slot, or the ID of a machine that has none.
+func Name(m *provisionrv1.Machine) string {
+	return cmp.Or(m.GetSpec().GetSlot(), m.GetMetadata().GetName())
+}
+
+// FailureOf returns what keeps a machine from being ready or from taking a change, or nil. Below feature level 6 it has only a cause.
+func FailureOf(m *provisionrv1.Machine) *provisionrv1.Failure {
+	s := m.GetStatus()
+	switch {
+	case s.GetFailure() != nil:
+		return s.GetFailure()
+	case Leaves(m):
+		return nil
+	case s.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
+		return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_SILENT, Cause: s.GetReason(), Since: s.GetSince()}
+	case s.GetPhase() == provisionrv1.Phase_PHASE_FAILED:
+		return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BOOT, Cause: s.GetReason(), Since: s.GetSince()}
+	case s.GetAgent().GetFailed():
+		return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Cause: s.GetAgent().GetMessage()}
+	case s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED:
+		return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Cause: s.GetReason(), Since: s.GetSince()}
+	}
+	return nil
+}
+
+// Leaves reports whether a machine is on its way out, so that nothing is expected of it.
+func Leaves(m *provisionrv1.Machine) bool {
+	switch m.GetStatus().GetPhase() {
+	case provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE:
+		return true
+	}
+	return false
+}
+
+// StillServes explains MachineStatus.still_serves.
+const StillServes = "it stays in the shared names, because nothing shows that it has stopped serving"
+
+// Ready counts a pool's machines that are ready, whichever generation they run.
+func Ready(s *provisionrv1.PoolStatus) uint32 {
+	return cmp.Or(s.GetAvailable(), s.GetReady()+s.GetBehind())
+}
+
+// UpToDate counts a pool's ready machines on which the current generation is proven.
+func UpToDate(s *provisionrv1.PoolStatus) uint32 { return cmp.Or(s.GetUpToDate(), s.GetReady()) }
+
+// Figures returns both counts, as in "3 of 3 ready, 1 up to date".
+func Figures(p *provisionrv1.Pool) string {
+	return fmt.Sprintf("%d of %d ready, %d up to date", Ready(p.GetStatus()), p.GetSpec().GetSize(), UpToDate(p.GetStatus()))
+}
+
+// Message is a pool's message or, if it has none, its first warning.
+func Message(p *provisionrv1.Pool) string {
+	s := p.GetStatus()
+	if s.GetMessage() != "" || len(s.GetFailures()) == 0 {
+		return s.GetMessage()
+	}
+	return Headline(s.GetFailures()[0].GetSlot(), s.GetFailures()[0].GetFailure())
+}
+
+// ReadyIn counts the ready machines of a rollout's pool.
+func ReadyIn(r *provisionrv1.RolloutStatus) uint32 {
+	if r.GetOutcome() != nil {
+		return r.GetAvailable()
+	}
+	var n uint32
+	for _, m := range r.GetMachines() {
+		if state := m.GetState(); state == "proven" || state == "held" || state == "waiting" {
+			n++
+		}
+	}
+	return n
+}
+
+// Ended reports whether a generation will never be proven, because it was rolled back or superseded.
+func Ended(o *provisionrv1.GenerationOutcome) bool {
+	return o.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK ||
+		o.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED
+}
+
+// Ending says what became of a generation that has [Ended].
+func Ending(pool string, o *provisionrv1.GenerationOutcome) string {
+	how := "superseded"
+	if o.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK {
+		how = "rolled back"
+	}
+	return fmt.Sprintf("generation %d of pool %s was %s by generation %d", o.GetGeneration(), pool, how, o.GetEndedBy())
+}
+
+// UndoCause says in one line why a generation was rolled back.
+func UndoCause(u *provisionrv1.Undo) string {
+	if u.GetFailure() == nil {
+		return u.GetReason()
+	}
+	return Headline(u.GetSlot(), u.GetFailure())
+}
+
+// Usage describes the space and inodes of a file system, as in "1.2 GiB of 9.8 GiB free (12%), 600 of 1000 inodes free (60%)".
+func Usage(d *provisionrv1.DiskUsage) string {
+	free, size := d.GetAvailableBytes(), d.GetSizeBytes()
+	line := fmt.Sprintf("%s of %s free (%d%%)", Bytes(free), Bytes(size), 100*free/max(size, 1))
+	if d.GetInodes() > 0 {
+		line += fmt.Sprintf(", %d of %d inodes free (%d%%)", d.GetAvailableInodes(), d.GetInodes(), 100*d.GetAvailableInodes()/d.GetInodes())
+	}
+	return line
+}
+
+// Bytes formats a size in MiB or GiB.
+func Bytes(n uint64) string {
+	if n < 1<<30 {
+		return fmt.Sprintf("%d MiB", n>>20)
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+}
