@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,8 +47,8 @@ The command shows the plan, starting with anything it would remove, and asks for
 then reports progress until the change is proven on every machine. By default one machine gets the
 change first, and service restarts stay within safety.maxUnavailable.
 
-If the change fails on a machine, the rollout halts and the exit code is 1. Ctrl-C stops the
-waiting, not the rollout.
+The exit code is 1 if the change is halted, rolled back, or superseded by another one before it is
+proven. Ctrl-C stops the waiting, not the rollout.
 
 In an emergency, --at-once changes all machines together, even if that causes an outage.`,
 		Example: `  provisionr apply -f examples/zookeeper.yaml --ssh-key ~/.ssh/id_ed25519.pub
@@ -98,9 +99,16 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 			return err
 		}
 	}
+	goals := goalsOf(pools, false)
 	if n > 0 {
-		if _, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()}); err != nil {
+		applied, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()})
+		if err != nil {
 			return err
+		}
+		for _, change := range applied.GetChanges() {
+			if i := slices.Index(pools, change.GetName()); i >= 0 && change.GetKind() == "Pool" {
+				goals[i].generation = change.GetGeneration()
+			}
 		}
 		fmt.Fprintln(s.Out, "applied")
 	}
@@ -116,5 +124,5 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 	if f.noWait || len(pools) == 0 {
 		return nil
 	}
-	return untilReady(ctx, c, s, f.wait, pools, false)
+	return untilReady(ctx, c, s, f.wait, goals...)
 }

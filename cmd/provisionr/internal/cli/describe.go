@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 func newDescribe(o *options) *cobra.Command {
@@ -86,13 +87,16 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 		return err
 	}
 	d, s := details{w}, p.GetSpec()
+	writeFailures(w, p.GetStatus().GetFailures()...)
 	d.field("pool", name)
 	d.field("state", p.GetStatus().GetState())
 	d.field("message", p.GetStatus().GetMessage())
-	d.field("ready", fmt.Sprintf("%d of %d%s", inService(p), s.GetSize(), behindNote(p)))
+	d.field("ready", fmt.Sprintf("%d of %d", findings.Ready(p.GetStatus()), s.GetSize()))
+	d.field("up to date", fmt.Sprintf("%d of %d", findings.UpToDate(p.GetStatus()), s.GetSize()))
 	d.field("generation", dec(p.GetMetadata().GetGeneration()))
 	if change != nil {
 		d.field("change", fmt.Sprintf("%s: %s", change.GetState(), change.GetReason()))
+		d.field("rolls back", undoText(change))
 		d.field("next", change.GetNext())
 		if len(change.GetRemedies()) > 0 {
 			d.field("what you can do", "provisionr rollout status "+name+" lists the options")
@@ -129,15 +133,16 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 			return err
 		}
 	}
-	d.proofs(newMatrix(name, proofs))
+	d.proofs(matrix{findings.NewSheet(p, proofs)})
 	return d.events(events.Events)
 }
 
-// proofs prints the failed proofs and a summary.
+// proofs prints the results that are not proven, and the totals.
 func (d details) proofs(m matrix) {
-	if len(m.assumptions) > 0 {
+	if len(m.Assumptions) > 0 {
 		d.title("Proofs")
-		m.writeDetails(d.w)
+		m.writeResults(d.w)
+		m.writeTotals(d.w)
 	}
 }
 
@@ -155,13 +160,39 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 	if err != nil {
 		return err
 	}
-	d, s := details{w}, m.GetStatus()
-	d.field("machine", machineName(m))
-	d.field("id", id)
+	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: m.GetSpec().GetPool()})
+	if err != nil {
+		return err
+	}
+	d := details{w}
+	d.machine(m)
+	if !findings.Leaves(m) {
+		own := matrix{findings.NewSheet(pool, proofs)}
+		own.Machines = []*provisionrv1.Machine{m}
+		d.proofs(own)
+	}
+	return d.events(events.Events)
+}
+
+func (d details) machine(m *provisionrv1.Machine) {
+	s := m.GetStatus()
+	for _, f := range append([]*provisionrv1.Failure{s.GetFailure()}, s.GetWarnings()...) {
+		if f != nil {
+			writeFailure(d.w, findings.Name(m), f)
+			fmt.Fprintln(d.w)
+		}
+	}
+	d.field("machine", findings.Name(m))
+	d.field("id", m.GetMetadata().GetName())
 	d.field("fqdn", m.GetSpec().GetFqdn())
 	d.field("pool", m.GetSpec().GetPool())
 	d.field("phase", enumText(s.GetPhase())+" for "+age(s.GetSince()))
-	d.field("reason", s.GetReason())
+	if s.GetFailure() == nil {
+		d.field("reason", s.GetReason())
+	}
+	if s.GetStillServes() {
+		d.field("serving", findings.StillServes)
+	}
 	if job := s.GetJob(); job != nil {
 		d.field("job", strings.TrimSuffix(job.GetState()+" for "+age(job.GetSince())+": "+job.GetError(), ": "))
 	}
@@ -178,7 +209,9 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 		if s.GetProvenGeneration() > 0 {
 			d.field("proven", "generation "+dec(s.GetProvenGeneration()))
 		}
-		d.field("agent says", a.GetMessage())
+		if a.GetFailure() == nil {
+			d.field("agent says", a.GetMessage())
+		}
 	}
 	if g := s.GetRelease(); g > s.GetProvenGeneration() {
 		d.field("early wave", fmt.Sprintf("generation %d", g))
@@ -192,16 +225,15 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 	if f := s.GetFacts(); f != nil {
 		d.field("system", strings.TrimSpace(f.GetOsRelease()+" "+f.GetKernel()+" "+f.GetArchitecture()))
 		d.field("must boot again", f.GetRebootRequired())
+		for _, disk := range f.GetFilesystems() {
+			d.field("file system", disk.GetPath()+": "+findings.Usage(disk))
+		}
 	}
 	if r := s.GetReboot(); r != nil {
 		d.field("boots again", fmt.Sprintf("asked %s ago: %s", age(r.GetSince()), r.GetReason()))
 	}
 	if e := s.GetEvidence().GetConsole(); e != "" {
 		d.title("Console of the failed boot")
-		fmt.Fprintln(w, strings.TrimRight(stripControls(e), "\n"))
+		fmt.Fprintln(d.w, strings.TrimRight(stripControls(e), "\n"))
 	}
-	all := newMatrix(m.GetSpec().GetPool(), proofs)
-	all.machines = []*provisionrv1.Machine{m}
-	d.proofs(all)
-	return d.events(events.Events)
 }

@@ -3,12 +3,15 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // display shows a scene as it changes.
@@ -16,6 +19,8 @@ type display interface {
 	update(scene)
 	// note prints a message alongside the scene.
 	note(string)
+	// clear removes what the next update would draw over, so that other output can follow.
+	clear()
 	finish(scene)
 	// pollTimeout is the longest time between two updates.
 	pollTimeout() time.Duration
@@ -48,7 +53,7 @@ func (d *lineDisplay) update(now scene) {
 			d.messages[id] = message
 		}
 		d.phases[id] = phase
-		line := fmt.Sprintf("%s %s", machineName(m), enumText(phase))
+		line := fmt.Sprintf("%s %s", findings.Name(m), enumText(phase))
 		if message != "" {
 			line += ": " + clean(message)
 		}
@@ -65,6 +70,8 @@ func (d *lineDisplay) note(text string) {
 		fmt.Fprintln(d.out, clean(text))
 	}
 }
+
+func (d *lineDisplay) clear() {}
 
 func (d *lineDisplay) finish(now scene) { writeScene(d.out, now, false) }
 
@@ -85,9 +92,13 @@ func (d *screenDisplay) note(text string) {
 	d.drawn = 1
 }
 
-func (d *screenDisplay) finish(now scene) {
+func (d *screenDisplay) clear() {
 	io.WriteString(d.out, eraseLines(d.drawn))
 	d.drawn = 0
+}
+
+func (d *screenDisplay) finish(now scene) {
+	d.clear()
 	writeScene(d.out, now, d.colour)
 }
 
@@ -104,9 +115,11 @@ func (d *screenDisplay) update(now scene) {
 		d.begun = time.Now()
 	}
 	t := table{header: []string{"MACHINE", "PHASE", "FOR", "ADDRESS", "MESSAGE"}}
-	ready, hidden := uint32(0), 0
+	var ready, upToDate uint32
+	hidden := 0
 	for _, p := range now.pools {
-		ready += inService(p)
+		ready += findings.Ready(p.GetStatus())
+		upToDate += findings.UpToDate(p.GetStatus())
 	}
 	most := max(d.height-5-len(now.rollouts), 3)
 	for _, m := range now.machines {
@@ -115,7 +128,7 @@ func (d *screenDisplay) update(now scene) {
 			hidden++
 			continue
 		}
-		t.add(machineName(m), phaseCell(phase), age(m.GetStatus().GetSince()), orDash(m.GetStatus().GetAddress()),
+		t.add(findings.Name(m), phaseCell(phase), age(m.GetStatus().GetSince()), orDash(m.GetStatus().GetAddress()),
 			short(machineMessage(m), max(d.width-70, 12)))
 	}
 	lines := t.lines(d.colour)
@@ -125,26 +138,15 @@ func (d *screenDisplay) update(now scene) {
 	for _, r := range now.rollouts {
 		if waits := waitsFor(r); waits != "" {
 			lines = append(lines, short(clean(waits), d.width-1))
+		} else if i := slices.IndexFunc(r.GetMachines(), isAwaited); i >= 0 {
+			lines = append(lines, short(clean(awaitedText(r.GetMachines()[i])), d.width-1))
 		} else if r.GetState() == "progressing" {
 			lines = append(lines, short(clean(fmt.Sprintf("generation %d of pool %s is on %d of %d machines: %s", r.GetGeneration(), r.GetPool(), r.GetDone(), r.GetSize(), r.GetReason())), d.width-1))
 		}
 	}
-	lines = append(lines, fmt.Sprintf("%d of %d ready, %s", ready, len(now.machines), time.Since(d.begun).Truncate(time.Second)))
+	lines = append(lines, fmt.Sprintf("%d of %d ready, %d up to date, %s", ready, len(now.machines), upToDate, time.Since(d.begun).Truncate(time.Second)))
 	fmt.Fprintf(d.out, "%s%s\n", eraseLines(d.drawn), strings.Join(lines, "\n"))
 	d.drawn = len(lines)
-}
-
-// inService counts a pool's machines in the phase ready, whichever generation they have.
-func inService(p *provisionrv1.Pool) uint32 {
-	return p.GetStatus().GetReady() + p.GetStatus().GetBehind()
-}
-
-// behindNote qualifies that count while some of them lack the current generation.
-func behindNote(p *provisionrv1.Pool) string {
-	if n := p.GetStatus().GetBehind(); n > 0 {
-		return fmt.Sprintf(" (%d on an earlier generation)", n)
-	}
-	return ""
 }
 
 // writeScene ends a wait with the table of machines and a line for each pool.
@@ -159,7 +161,7 @@ func writeScene(w io.Writer, now scene, colour bool) {
 	}
 	for _, p := range now.pools {
 		s := p.GetStatus()
-		line := fmt.Sprintf("pool %s is %s: %d of %d ready%s", p.GetMetadata().GetName(), orDash(s.GetState()), inService(p), p.GetSpec().GetSize(), behindNote(p))
+		line := fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), orDash(s.GetState()), findings.Figures(p))
 		if s.GetState() != "ready" && s.GetMessage() != "" {
 			line += ": " + clean(s.GetMessage())
 		}

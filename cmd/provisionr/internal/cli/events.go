@@ -89,6 +89,14 @@ func followEvents(ctx context.Context, c *client, w io.Writer, format string, re
 	}
 }
 
+// eventText is an event's message and, if it was repeated, its count.
+func eventText(e *provisionrv1.Event) string {
+	if e.GetCount() > 1 {
+		return fmt.Sprintf("%s (x%d, last %s ago)", e.GetMessage(), e.GetCount(), age(e.GetLastTime()))
+	}
+	return e.GetMessage()
+}
+
 func writeEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 	if format == "json" {
 		return writeJSON(w, e)
@@ -98,7 +106,7 @@ func writeEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 	if e.GetWarning() {
 		reason = red.paint(reason, on)
 	}
-	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), orDash(eventSubject(e)), reason, clean(e.GetMessage()))
+	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), orDash(eventSubject(e)), reason, clean(eventText(e)))
 	// Some messages name the caller themselves.
 	if by := e.GetCaller().GetName(); by != "" && !strings.HasSuffix(line, " by "+by) {
 		line += dim.paint(" by "+by, on)

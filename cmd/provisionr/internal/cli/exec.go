@@ -15,6 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // maxStdin bounds a remote command's standard input, in bytes.
@@ -137,8 +138,8 @@ func resolveTargets(ctx context.Context, c *client, selector string) (targets, e
 	_, pool, _ := strings.Cut(selector, "/")
 	list, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
 	for _, m := range sortedMachines(list.GetMachines()) {
-		if t.all = append(t.all, machineName(m)); m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
-			t.running = append(t.running, machineName(m))
+		if t.all = append(t.all, findings.Name(m)); m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
+			t.running = append(t.running, findings.Name(m))
 		}
 	}
 	t.all = slices.Compact(t.all)

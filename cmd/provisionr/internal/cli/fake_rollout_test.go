@@ -24,6 +24,11 @@ func (f *fake) rollout(pool string) *provisionrv1.RolloutStatus {
 		Since: hoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"},
 	}
 	switch {
+	case outcomes[pool] != 0:
+		r.Generation, r.Settled, r.State = 2, 2, "done"
+		r.Undo = &provisionrv1.Undo{To: 4, Slot: pool + "-1", Failure: typo("").Failure}
+	case pool == "ill":
+		r.State, r.Failure = "halted", typo("ill-1")
 	case pool == "bad":
 		r.State, r.Reason, r.Next, r.StateSince = "halted", "bad-1 fails with it", "nothing until you act: bad-2 will stay unchanged", hoursAgo()
 		r.Machines = append(r.Machines, machine("1", "failing", "zookeeper.service: \x1b[31munknown option"), machine("2", "held", "it keeps generation 4 for now"))
@@ -47,6 +52,8 @@ func (f *fake) rollout(pool string) *provisionrv1.RolloutStatus {
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "waiting", "restart zookeeper.service"))
 	default:
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "turn", "restart zookeeper.service"))
+		r.Machines[1].Deadline = timestamppb.New(time.Now().Add(time.Hour))
+		r.Machines[1].Failure = &provisionrv1.Failure{Subject: "service/zookeeper.service", Cause: "it is still starting"}
 	}
 	return r
 }
@@ -69,7 +76,11 @@ func (f *fake) GetRollout(_ context.Context, r *provisionrv1.GetRolloutRequest) 
 	if f.pools[r.Pool] == nil {
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", r.Pool)
 	}
-	return f.rollout(r.Pool), nil
+	out := f.rollout(r.Pool)
+	if state := outcomes[r.Pool]; state != 0 && r.Generation == 1 {
+		out.Outcome = &provisionrv1.GenerationOutcome{Generation: 1, State: state, EndedBy: 2, Failure: typo(r.Pool + "-1")}
+	}
+	return out, nil
 }
 
 func steered(changed bool, message string) (*provisionrv1.SteerRolloutResponse, error) {

@@ -167,12 +167,16 @@ func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisio
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	changes := f.changes(r.Objects)
-	for _, o := range r.Objects {
+	for i, o := range r.Objects {
 		if p := o.GetPool(); p != nil {
 			spec.Default(o)
 			p.Metadata.Generation++
+			if outcomes[p.Metadata.Name] != 0 {
+				p.Metadata.Generation++
+			}
 			f.pools[p.Metadata.Name] = p
 			f.resize(p)
+			changes[i].Generation = 1
 		}
 		if p := o.GetVpnPeer(); p != nil {
 			f.join(p)
@@ -204,8 +208,11 @@ func (f *fake) step() {
 	for _, m := range f.machines {
 		if m.Spec.Pool != "stuck" && m.Status.Phase < provisionrv1.Phase_PHASE_READY {
 			m.Status.Phase++
-			m.Status.ProvenGeneration = 1
+			m.Status.ProvenGeneration = f.pools[m.Spec.Pool].Metadata.Generation
 			f.index++
+		}
+		if m.Spec.Pool == "ill" {
+			m.Status = illStatus(m.Spec.Index)
 		}
 	}
 }
@@ -236,6 +243,9 @@ func (f *fake) pool(p *provisionrv1.Pool) *provisionrv1.Pool {
 	}
 	if p.Status.Ready == p.Spec.Size {
 		p.Status.State = "ready"
+	}
+	if p.Metadata.Name == "ill" {
+		p.Status = &provisionrv1.PoolStatus{State: "degraded", Available: 1, Behind: 1, Failures: []*provisionrv1.SlotFailure{typo("ill-1")}}
 	}
 	return p
 }
@@ -318,6 +328,9 @@ func (f *fake) proofs(pool string, fail bool) *provisionrv1.ListProofsResponse {
 			firewall.Expected, firewall.Found, firewall.Remedy = "port 7447 closed", "port 7447 open", "look at nft list ruleset"
 		}
 		out.Proofs = append(out.Proofs, firewall)
+	}
+	if pool == "ill" {
+		sicken(out.Proofs)
 	}
 	return out
 }
@@ -424,7 +437,7 @@ func (f *fake) AuditProvider(_ context.Context, r *provisionrv1.AuditProviderReq
 func (f *fake) event() *provisionrv1.Event {
 	return &provisionrv1.Event{
 		Version: &provisionrv1.Version{Index: 9}, Time: timestamppb.Now(), Reason: "MachineReady", Message: "every assumption is proven",
-		Slot: "zk-1", Pool: "zk", Caller: &provisionrv1.Caller{Name: "ann"},
+		Count: 12, LastTime: hoursAgo(), Slot: "zk-1", Pool: "zk", Caller: &provisionrv1.Caller{Name: "ann"},
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 func newInventory(o *options) *cobra.Command {
@@ -32,7 +33,7 @@ Ansible therefore logs in with your certificate and verifies host keys without f
 			}
 			variables, groups := map[string]any{}, map[string][]string{}
 			for _, h := range hosts {
-				name := machineName(h.machine)
+				name := findings.Name(h.machine)
 				variables[name] = h.ansibleVariables(config)
 				for _, group := range h.ansibleGroups() {
 					groups[group] = append(groups[group], name)

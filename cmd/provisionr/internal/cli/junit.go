@@ -4,8 +4,12 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // The elements of JUnit's XML that CI systems read.
@@ -33,25 +37,22 @@ type (
 	}
 )
 
-// writeJUnit writes a suite for each pool and a case for each machine and assumption.
+func (s *junitSuite) add(c junitCase) {
+	s.Tests++
+	if c.Failure != nil {
+		s.Failures++
+	}
+	if c.Skipped != nil {
+		s.Skipped++
+	}
+	s.Cases = append(s.Cases, c)
+}
+
+// writeJUnit writes a suite for each pool. A suite has a failure exactly if its pool makes verify fail.
 func writeJUnit(w io.Writer, matrices []matrix) error {
 	var out junitSuites
 	for _, m := range matrices {
-		suite := junitSuite{Name: m.pool}
-		for _, machine := range m.machines {
-			for _, a := range m.assumptions {
-				c := m.junit(machine, a)
-				suite.Tests++
-				if c.Failure != nil {
-					suite.Failures++
-				}
-				if c.Skipped != nil {
-					suite.Skipped++
-				}
-				suite.Cases = append(suite.Cases, c)
-			}
-		}
-		out.Suites = append(out.Suites, suite)
+		out.Suites = append(out.Suites, m.junitSuite())
 	}
 	if _, err := io.WriteString(w, xml.Header); err != nil {
 		return err
@@ -65,28 +66,54 @@ func writeJUnit(w io.Writer, matrices []matrix) error {
 	return err
 }
 
-func (m matrix) junit(machine *provisionrv1.Machine, assumption string) junitCase {
-	id := machine.GetMetadata().GetName()
-	c := junitCase{Class: m.pool + "." + machineName(machine), Name: assumption}
-	state := m.outcome(id, assumption)
-	if state == provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED {
-		c.Failure = &junitMessage{Message: "no proof"}
-		return c
+// junitSuite has a case for each machine and assumption, and a failed case named ready for each objection.
+func (m matrix) junitSuite() junitSuite {
+	suite := junitSuite{Name: m.Pool.GetMetadata().GetName()}
+	if objection := m.PoolObjection(); objection != "" {
+		suite.add(junitCase{Class: suite.Name, Name: "ready", Failure: &junitMessage{Message: objection}})
 	}
-	for _, p := range m.proofs[id][assumption] {
-		if p.State != state {
-			continue
+	for _, machine := range m.Machines {
+		slot := findings.Name(machine)
+		class := suite.Name + "." + slot
+		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
+			suite.add(junitCase{Class: class, Name: "ready", Failure: junitFailure(slot, objection)})
 		}
-		switch state {
-		case provisionrv1.ProofState_PROOF_STATE_FAILED:
-			c.Failure = &junitMessage{
-				Message: fmt.Sprintf("expected %s, found %s", p.Expected, p.Found),
-				Text:    fmt.Sprintf("by: %s\nremedy: %s", m.slotOf(p.Observer), p.Remedy),
+		for _, a := range m.Assumptions {
+			c := junitCase{Class: class, Name: a}
+			if result := m.Result(machine, a); result == findings.Unprovable {
+				c.Skipped = m.junitMessage(machine, a)
+			} else if result != findings.Proven {
+				c.Failure = m.junitMessage(machine, a)
 			}
-		case provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
-			c.Skipped = &junitMessage{Message: p.Found}
+			suite.add(c)
 		}
-		return c
 	}
-	return c
+	return suite
+}
+
+// junitMessage explains a result that is not proven.
+func (m matrix) junitMessage(machine *provisionrv1.Machine, assumption string) *junitMessage {
+	result := m.Result(machine, assumption)
+	if result == findings.Missing {
+		gap := m.GapOf(machine, assumption)
+		return &junitMessage{Message: "missing: " + gapText(gap), Text: "run: provisionr why " + gap.Slot}
+	}
+	proofs := m.Proofs(machine, assumption)
+	p := proofs[slices.IndexFunc(proofs, func(p *provisionrv1.Proof) bool { return m.ResultOf(p) == result })]
+	switch {
+	case result == findings.Unprovable:
+		return &junitMessage{Message: p.GetFound()}
+	case p.GetFailure() != nil:
+		return junitFailure(findings.Name(machine), p.GetFailure())
+	}
+	return &junitMessage{
+		Message: fmt.Sprintf("expected %s, found %s", p.GetExpected(), p.GetFound()),
+		Text:    fmt.Sprintf("by: %s\nremedy: %s", m.Name(p.GetObserver()), remedyOf(p)),
+	}
+}
+
+func junitFailure(slot string, f *provisionrv1.Failure) *junitMessage {
+	var text strings.Builder
+	writeFailure(&text, slot, f)
+	return &junitMessage{Message: findings.Headline(slot, f), Text: text.String()}
 }

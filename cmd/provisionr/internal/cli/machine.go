@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 func newMachine(o *options) *cobra.Command {
@@ -36,7 +38,7 @@ Until the machine has joined, you can run adopt again to print the same command.
 			}
 			// The line is meant for a shell, so it is never coloured or truncated.
 			fmt.Fprintln(o.streams.Out, r.GetCommand())
-			fmt.Fprintf(o.streams.Err, "run this line on the machine at %s: it joins as %s\n", r.GetMachine().GetStatus().GetAddress(), machineName(r.GetMachine()))
+			fmt.Fprintf(o.streams.Err, "run this line on the machine at %s: it joins as %s\n", r.GetMachine().GetStatus().GetAddress(), findings.Name(r.GetMachine()))
 			return nil
 		}),
 	}

@@ -24,6 +24,26 @@ type scene struct {
 	rollouts []*provisionrv1.RolloutStatus
 }
 
+// pool returns a pool, or nil.
+func (s scene) pool(name string) *provisionrv1.Pool {
+	for _, p := range s.pools {
+		if p.GetMetadata().GetName() == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// rollout returns a pool's rollout status, or nil if the servers report none.
+func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
+	for _, r := range s.rollouts {
+		if r.GetPool() == pool {
+			return r
+		}
+	}
+	return nil
+}
+
 // poolWaiter waits for pools and displays their progress.
 type poolWaiter struct {
 	client  *client
@@ -32,37 +52,9 @@ type poolWaiter struct {
 	display display
 }
 
-// untilReady waits until every pool is ready and its current generation is proven. With exact, it also waits for surplus
-// machines to be removed. It fails as soon as a rollout halts.
-func untilReady(ctx context.Context, c *client, s Streams, f waitFlags, pools []string, exact bool) error {
-	w := newPoolWaiter(c, s, pools)
-	stalled := map[string]*stallDetector{}
-	return w.until(ctx, f, func(now scene) (bool, error) {
-		for _, r := range now.rollouts {
-			if stalled[r.GetPool()] == nil {
-				stalled[r.GetPool()] = &stallDetector{}
-			}
-			if err := stalled[r.GetPool()].checkStalled(r, time.Now()); err != nil {
-				return false, err
-			}
-		}
-		for _, name := range pools {
-			i := slices.IndexFunc(now.pools, func(p *provisionrv1.Pool) bool { return p.GetMetadata().GetName() == name })
-			if i < 0 || now.pools[i].GetMetadata().GetDeleted() != nil {
-				return false, errs.New(errs.NotFound, "cannot wait for pool %s: it has been deleted", name)
-			}
-			p := now.pools[i]
-			if p.GetStatus().GetState() != "ready" || exact && p.GetStatus().GetMachines() > p.GetSpec().GetSize() || !generationProven(p, now) {
-				return false, nil
-			}
-		}
-		return true, nil
-	})
-}
-
 // untilGone waits until none of the pools exists.
 func untilGone(ctx context.Context, c *client, s Streams, f waitFlags, pools []string) error {
-	return newPoolWaiter(c, s, pools).until(ctx, f, func(now scene) (bool, error) { return len(now.pools) == 0, nil })
+	return newPoolWaiter(c, s, pools).until(ctx, f, func(_ context.Context, now scene) (bool, error) { return len(now.pools) == 0, nil })
 }
 
 func newPoolWaiter(c *client, s Streams, pools []string) *poolWaiter {
@@ -73,7 +65,8 @@ func newPoolWaiter(c *client, s Streams, pools []string) *poolWaiter {
 	return w
 }
 
-func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(scene) (bool, error)) error {
+// until shows each scene until done accepts one or fails. It outlasts servers that are slow or restart, also in calls that done makes.
+func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.Context, scene) (bool, error)) error {
 	bounded, cancel := f.bound(ctx)
 	defer cancel()
 	var (
@@ -81,35 +74,34 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(scene) (b
 		index uint64
 	)
 	for {
+		ok := false
 		next, newest, err := w.pollScene(bounded, index)
+		if err == nil {
+			now, index = next, newest
+			w.display.update(now)
+			ok, err = done(bounded, now)
+		}
 		switch {
+		case ok:
+			w.display.finish(now)
+			return nil
 		case bounded.Err() != nil:
 			w.display.finish(now)
 			return w.waitError(ctx, f, now)
 		case errs.Is(errs.FromRPC(err), errs.Timeout):
 			// Either our deadline passed or the server was slow. The next iteration finds out which.
 			pause(bounded, time.Second)
-			continue
 		case errs.Is(errs.FromRPC(err), errs.Unavailable):
 			// Keep waiting while servers restart or fail over.
 			w.display.note("waiting for a server: " + err.Error())
 			index = 0
 			pause(bounded, time.Second)
-			continue
 		case err != nil:
 			w.display.finish(now)
 			return err
 		default:
-			now, index = next, newest
-			w.display.update(now)
-		}
-		ok, err := done(now)
-		if err == nil && !ok {
 			pause(bounded, minPollInterval)
-			continue
 		}
-		w.display.finish(now)
-		return err
 	}
 }
 
@@ -159,8 +151,12 @@ func (w *poolWaiter) waitError(ctx context.Context, f waitFlags, now scene) erro
 			return rolloutError(r, fmt.Sprintf("waiting for %s took longer than %s: pool %s is %s: %s", names, f.timeout, r.GetPool(), r.GetState(), r.GetReason()))
 		}
 	}
-	return errs.New(errs.Timeout, "waiting for %s took longer than %s: the change continues in the background", names, f.timeout).
-		WithHint("`provisionr rollout status %s` shows what it is waiting for", w.pools[0])
+	var failures []*provisionrv1.SlotFailure
+	for _, r := range now.rollouts {
+		failures = append(failures, failuresIn(r)...)
+	}
+	return failuresError{errs.New(errs.Timeout, "waiting for %s took longer than %s: the change continues in the background", names, f.timeout).
+		WithHint("`provisionr rollout status %s` shows what it is waiting for", w.pools[0]), failures}
 }
 
 // pause waits for d, or until ctx ends.

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 const redacted = "REDACTED"
@@ -23,7 +25,7 @@ var (
 		raft_address region release request_id restart_on role roles schedule server_version servers service shell slot ssh_from state
 		subnet subnets timezone to type type_name types uid unprovable version vpn vpn_address waves workflow zone zones`)
 	// diagnosticFields hold messages, which may quote a redacted value.
-	diagnosticFields = strings.Fields(`audit_error backup_error error expected fault found halted message next paused quarantined reason remedy`)
+	diagnosticFields = strings.Fields(`audit_error backup_error cause error expected fault found halted message next paused quarantined reason remedy`)
 )
 
 var (
@@ -40,9 +42,13 @@ const minQuoted = 6
 func redact(messages []proto.Message) {
 	removed := map[string]bool{}
 	for _, m := range messages {
-		rewriteText(m.ProtoReflect(), func(_ proto.Message, field, text string) string {
-			if slices.Contains(harmlessFields, field) || slices.Contains(diagnosticFields, field) {
+		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
+			_, failure := parent.(*provisionrv1.Failure)
+			switch {
+			case slices.Contains(harmlessFields, field), slices.Contains(diagnosticFields, field), failure && field == "subject":
 				return text
+			case failure:
+				return redacted // Evidence is a log. It is not removed from messages, because the cause is one of its lines.
 			}
 			for line := range strings.Lines(text) {
 				if line = strings.TrimSpace(line); len(line) >= minQuoted {

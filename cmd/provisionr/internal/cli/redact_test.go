@@ -30,6 +30,7 @@ spec:
 		&provisionrv1.Proof{Expected: "mysql -phunter4 succeeds", Found: "bad line: password = hunter3"},
 		&provisionrv1.Event{Reason: "DriftRepaired", Message: "file//etc/x had drifted: -hunter5"},
 		&provisionrv1.Event{Reason: "ResourceFailed", Message: `cannot get "https://ann:hunter6@repo.test/hunter7?key=hunter8": timeout`},
+		&provisionrv1.Failure{Subject: "service/db.service", Cause: "unknown directive", Evidence: []string{"unknown directive", "hunter11"}},
 		&provisionrv1.BootEvidence{Console: "hunter9"},
 		&provisionrv1.CollectedFile{Data: []byte("hunter10")},
 		objects[0],
@@ -39,7 +40,7 @@ spec:
 	if strings.Contains(got, "hunter") {
 		t.Errorf("a password is left in %s", got)
 	}
-	for _, want := range []string{"/etc/db.conf", "debian", "mysql REDACTED succeeds", "had drifted", "repo.test", "timeout"} {
+	for _, want := range []string{"/etc/db.conf", "debian", "mysql REDACTED succeeds", "had drifted", "repo.test", "timeout", "service/db.service", "unknown directive"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing from %s", want, got)
 		}

@@ -10,6 +10,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
@@ -39,15 +40,16 @@ func getPools(ctx context.Context, c *client, _ string, _ bool) ([]proto.Message
 }
 
 func poolView() view {
-	return view{kind: "pool", name: namedBy[*provisionrv1.Pool], wide: 6,
-		header: []string{"NAME", "READY", "SIZE", "STATE", "AGE", "MESSAGE", "PROVIDER", "ZONE", "NETWORK", "GENERATION"},
+	return view{kind: "pool", name: namedBy[*provisionrv1.Pool], wide: 7,
+		header: []string{"NAME", "READY", "UP-TO-DATE", "SIZE", "STATE", "AGE", "MESSAGE", "PROVIDER", "ZONE", "NETWORK", "GENERATION"},
 		row: rowOf(func(p *provisionrv1.Pool) []any {
 			s, state := p.GetSpec(), poolCell(p.GetStatus().GetState())
 			if p.GetMetadata().GetDeleted() != nil {
 				state = cell{"deleting", yellow}
 			}
-			return []any{p.GetMetadata().GetName(), dec(p.GetStatus().GetReady()), dec(s.GetSize()), state, age(p.GetMetadata().GetCreated()),
-				p.GetStatus().GetMessage(), orDash(s.GetProvider()), orDash(s.GetZone()), orDash(s.GetNetwork()), dec(p.GetMetadata().GetGeneration())}
+			return []any{p.GetMetadata().GetName(), dec(findings.Ready(p.GetStatus())), dec(findings.UpToDate(p.GetStatus())), dec(s.GetSize()),
+				state, age(p.GetMetadata().GetCreated()), findings.Message(p),
+				orDash(s.GetProvider()), orDash(s.GetZone()), orDash(s.GetNetwork()), dec(p.GetMetadata().GetGeneration())}
 		})}
 }
 
@@ -57,19 +59,14 @@ func getMachines(ctx context.Context, c *client, pool string, gone bool) ([]prot
 }
 
 func machineView() view {
-	return view{kind: "machine", name: func(m proto.Message) string { return machineName(m.(*provisionrv1.Machine)) }, wide: 6,
+	return view{kind: "machine", name: func(m proto.Message) string { return findings.Name(m.(*provisionrv1.Machine)) }, wide: 6,
 		header: []string{"NAME", "POOL", "PHASE", "ADDRESS", "AGE", "MESSAGE", "ID", "FQDN", "PROVIDER", "AGENT", "GENERATION"},
 		row: rowOf(func(m *provisionrv1.Machine) []any {
 			s := m.GetStatus()
-			return []any{machineName(m), m.GetSpec().GetPool(), phaseCell(s.GetPhase()), orDash(s.GetAddress()), age(m.GetMetadata().GetCreated()),
+			return []any{findings.Name(m), m.GetSpec().GetPool(), phaseCell(s.GetPhase()), orDash(s.GetAddress()), age(m.GetMetadata().GetCreated()),
 				machineMessage(m), m.GetMetadata().GetName(), m.GetSpec().GetFqdn(), m.GetSpec().GetProvider(),
 				orDash(s.GetAgent().GetVersion()), dec(cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration()))}
 		})}
-}
-
-// machineName is the slot, or the id of a machine that has none.
-func machineName(m *provisionrv1.Machine) string {
-	return cmp.Or(m.GetSpec().GetSlot(), m.GetMetadata().GetName())
 }
 
 func getSlots(ctx context.Context, c *client, pool string, _ bool) ([]proto.Message, error) {
@@ -147,7 +144,7 @@ func eventView() view {
 			if e.GetWarning() {
 				reason.style = red
 			}
-			return []any{age(e.GetTime()), orDash(eventSubject(e)), reason, e.GetMessage(), orDash(e.GetCaller().GetName()), dec(e.GetVersion().GetIndex())}
+			return []any{age(e.GetTime()), orDash(eventSubject(e)), reason, eventText(e), orDash(e.GetCaller().GetName()), dec(e.GetVersion().GetIndex())}
 		})}
 }
 

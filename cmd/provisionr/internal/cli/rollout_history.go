@@ -93,7 +93,7 @@ too, or the next apply brings the change back.`,
 			if noWait {
 				return nil
 			}
-			return untilReady(ctx, c, o.streams, bound, args, false)
+			return untilReady(ctx, c, o.streams, bound, &goal{pool: args[0], generation: r.GetGeneration()})
 		}),
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "generation to roll back to (see rollout history)")

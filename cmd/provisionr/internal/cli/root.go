@@ -45,7 +45,7 @@ firewall, services, forward and reverse DNS) and proves that they do.
 
 Exit codes:
   0    success
-  1    an error, a failed proof, a halted rollout or a timeout
+  1    an error, a failed or missing proof, a change that was not proven, or a timeout
   2    plan or diff -f found changes
   3    a workflow run was rejected, cancelled or expired
   4    contact was lost while a workflow run continues
@@ -117,6 +117,10 @@ func printError(w io.Writer, err error) {
 		fmt.Fprintln(w, problems.Error())
 		fmt.Fprintf(w, "provisionr: cannot use the manifest: %s\n", counted(len(problems), "problem"))
 		return
+	}
+	var caused failuresError
+	if errors.As(err, &caused) {
+		writeFailures(w, caused.failures...)
 	}
 	if strings.HasPrefix(err.Error(), "unknown command") {
 		err = errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see provisionr --help")

@@ -42,7 +42,7 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			if !wait {
 				return nil
 			}
-			return untilReady(ctx, c, o.streams, bound, args[:1], true)
+			return untilReady(ctx, c, o.streams, bound, &goal{pool: args[0], settled: true})
 		})(cmd, args)
 	}
 	cmd.ValidArgsFunction = o.completeNames(resourceOf("pools"))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
@@ -155,7 +156,7 @@ func sshHosts(ctx context.Context, c *client, principals []string, vpn bool) ([]
 			hosts = append(hosts, sshHost{m, pool, address.WithZone(""), accountIn(pool, principals)})
 		}
 	}
-	return slices.CompactFunc(hosts, func(a, b sshHost) bool { return machineName(a.machine) == machineName(b.machine) }), nil
+	return slices.CompactFunc(hosts, func(a, b sshHost) bool { return findings.Name(a.machine) == findings.Name(b.machine) }), nil
 }
 
 // hostBlocks configures each machine by its exact name, so that other hosts in the same domain keep their settings.

@@ -9,6 +9,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
@@ -55,7 +56,9 @@ func poolCell(state string) cell {
 
 // machineMessage is the one line that says how a machine is doing.
 func machineMessage(m *provisionrv1.Machine) string {
-	if s := m.GetStatus(); s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && turnMessage(s) != "" {
+	s := m.GetStatus()
+	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil
+	if healthy && turnMessage(s) != "" {
 		return turnMessage(s)
 	}
 	return ownMessage(m)
@@ -67,11 +70,18 @@ func ownMessage(m *provisionrv1.Machine) string {
 	switch {
 	case s.GetQuarantined() != "":
 		return "quarantined: " + s.GetQuarantined()
+	case s.GetFailure() != nil && s.GetStillServes():
+		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes
+	case s.GetFailure() != nil:
+		return findings.Headline("", s.GetFailure())
 	case s.GetPhase() == provisionrv1.Phase_PHASE_READY:
-		if s.GetAgent().GetConverged() {
-			return ""
+		if activity := s.GetAgent().GetMessage(); activity != "" && !s.GetAgent().GetConverged() {
+			return activity
 		}
-		return s.GetAgent().GetMessage() // its current activity or error
+		if warnings := s.GetWarnings(); len(warnings) > 0 {
+			return "warning: " + findings.Headline("", warnings[0])
+		}
+		return ""
 	case s.GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && s.GetAgent().GetMessage() != "":
 		return s.GetAgent().GetMessage()
 	case s.GetPhase() == provisionrv1.Phase_PHASE_BOOTING && s.GetBootStage() != "":

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -16,7 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 type verifyFlags struct {
@@ -34,10 +33,13 @@ func newVerify(o *options) *cobra.Command {
 table.
 
   ok     proven
-  n/a    cannot be checked on this machine; the reason follows the table
-  FAIL   failed; the expected and actual values, the observer and a remedy follow the table
+  n/a    cannot be checked on this machine, and spec.verify.unprovable allows that
+  -      missing: never reported, or the machine's agent cannot repeat it
+  FAIL   failed
 
-The exit code is 1 if a proof fails or is missing.`,
+Reasons, ages and remedies follow the table. The exit code is 1 if a proof fails or is missing, if a
+machine is not ready, or if the pool is degraded or lacks machines. Machines that are being removed
+do not count.`,
 		ValidArgsFunction: o.completeNames(resourceOf("pools")),
 	}
 	cmd.RunE = o.run(func(ctx context.Context, c *client, args []string) error {
@@ -49,14 +51,8 @@ The exit code is 1 if a proof fails or is missing.`,
 	return cmd
 }
 
-// matrix holds a pool's proofs by machine and assumption.
-type matrix struct {
-	pool        string
-	machines    []*provisionrv1.Machine
-	assumptions []string
-	// proofs by machine id, then assumption: the machine's own and its peers'.
-	proofs map[string]map[string][]*provisionrv1.Proof
-}
+// matrix prints a pool's proofs.
+type matrix struct{ findings.Sheet }
 
 func runVerify(ctx context.Context, c *client, s Streams, f verifyFlags, pools []string) error {
 	if len(pools) == 0 {
@@ -65,27 +61,31 @@ func runVerify(ctx context.Context, c *client, s Streams, f verifyFlags, pools [
 			return err
 		}
 		for _, p := range list.Pools {
-			pools = append(pools, p.GetMetadata().GetName())
+			if p.GetMetadata().GetDeleted() == nil {
+				pools = append(pools, p.GetMetadata().GetName())
+			}
 		}
 	}
 	if len(pools) == 0 {
 		return errs.New(errs.NotFound, "cannot verify: there is no pool").WithHint("create one with `provisionr apply -f examples/web.yaml`")
 	}
 	var matrices []matrix
-	for _, pool := range pools {
-		response, err := proofsOf(ctx, c, f, pool)
+	for _, name := range pools {
+		proofs, err := proofsOf(ctx, c, f, name)
 		if err != nil {
 			return err
 		}
-		matrices = append(matrices, newMatrix(pool, response))
+		pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
+		if err != nil {
+			return err
+		}
+		matrices = append(matrices, matrix{findings.NewSheet(pool, proofs)})
 	}
-	if err := writeMatrices(s.Out, f.output.format, matrices); err != nil {
+	if err := writeMatrices(s, f.output.format, matrices); err != nil {
 		return err
 	}
-	for _, m := range matrices {
-		if !m.allProven() {
-			return exitError
-		}
+	if slices.ContainsFunc(matrices, func(m matrix) bool { return !m.Holds() }) {
+		return exitError
 	}
 	return nil
 }
@@ -97,93 +97,37 @@ func proofsOf(ctx context.Context, c *client, f verifyFlags, pool string) (*prov
 	return c.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: pool, Timeout: durationpb.New(f.timeout)})
 }
 
-func newMatrix(pool string, r *provisionrv1.ListProofsResponse) matrix {
-	m := matrix{pool: pool, machines: sortedMachines(r.Machines), proofs: map[string]map[string][]*provisionrv1.Proof{}}
-	for _, p := range r.Proofs {
-		if m.proofs[p.Machine] == nil {
-			m.proofs[p.Machine] = map[string][]*provisionrv1.Proof{}
-		}
-		m.proofs[p.Machine][p.Assumption] = append(m.proofs[p.Machine][p.Assumption], p)
-		if !slices.Contains(m.assumptions, p.Assumption) {
-			m.assumptions = append(m.assumptions, p.Assumption)
-		}
-	}
-	// Sort in the order of spec.Assumptions. Those that only a newer agent has come last.
-	place := func(a string) int {
-		if i := slices.Index(spec.Assumptions(), a); i >= 0 {
-			return i
-		}
-		return len(spec.Assumptions())
-	}
-	slices.SortFunc(m.assumptions, func(a, b string) int { return cmp.Or(cmp.Compare(place(a), place(b)), cmp.Compare(a, b)) })
-	return m
-}
-
-// outcome returns the worst result of any observer, or unspecified if there is none.
-func (m matrix) outcome(machine, assumption string) provisionrv1.ProofState {
-	rank := func(p *provisionrv1.Proof) int {
-		return slices.Index([]provisionrv1.ProofState{
-			provisionrv1.ProofState_PROOF_STATE_PROVEN, provisionrv1.ProofState_PROOF_STATE_UNPROVABLE, provisionrv1.ProofState_PROOF_STATE_FAILED,
-		}, p.State)
-	}
-	proofs := m.proofs[machine][assumption]
-	if len(proofs) == 0 {
-		return provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
-	}
-	return slices.MaxFunc(proofs, func(a, b *provisionrv1.Proof) int { return cmp.Compare(rank(a), rank(b)) }).State
-}
-
-// allProven reports whether every machine has every proof and none failed.
-func (m matrix) allProven() bool {
-	for _, machine := range m.machines {
-		id := machine.GetMetadata().GetName()
-		if len(m.proofs[id]) == 0 {
-			return false
-		}
-		for _, a := range m.assumptions {
-			if s := m.outcome(id, a); s == provisionrv1.ProofState_PROOF_STATE_FAILED || s == provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// slotOf returns the slot of a machine id, or the id.
-func (m matrix) slotOf(id string) string {
-	for _, machine := range m.machines {
-		if machine.GetMetadata().GetName() == id {
-			return machineName(machine)
-		}
-	}
-	return id
-}
-
-func writeMatrices(w io.Writer, format string, matrices []matrix) error {
+func writeMatrices(s Streams, format string, matrices []matrix) error {
 	switch format {
 	case "json":
-		return writeProofsJSON(w, matrices)
+		for _, m := range matrices {
+			// The proofs alone would not explain the exit code.
+			if objection := m.PoolObjection(); objection != "" {
+				fmt.Fprintln(s.Err, clean(objection))
+			}
+		}
+		return writeProofsJSON(s.Out, matrices)
 	case "junit":
-		return writeJUnit(w, matrices)
+		return writeJUnit(s.Out, matrices)
 	}
 	for i, m := range matrices {
 		if i > 0 {
-			fmt.Fprintln(w)
+			fmt.Fprintln(s.Out)
 		}
-		if err := m.write(w); err != nil {
+		if err := m.write(s.Out); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func proofCell(s provisionrv1.ProofState) cell {
-	switch s {
-	case provisionrv1.ProofState_PROOF_STATE_PROVEN:
+func proofCell(r findings.Result) cell {
+	switch r {
+	case findings.Proven:
 		return cell{"ok", green}
-	case provisionrv1.ProofState_PROOF_STATE_FAILED:
+	case findings.Failed:
 		return cell{"FAIL", red}
-	case provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
+	case findings.Unprovable:
 		return cell{"n/a", yellow}
 	}
 	return cell{"-", red}
@@ -209,23 +153,26 @@ func (m matrix) write(w io.Writer) error {
 			return err
 		}
 	}
-	m.writeDetails(w)
+	m.writeObjections(w)
+	m.writeResults(w)
+	m.writeWarnings(w)
+	m.writeTotals(w)
 	return nil
 }
 
 // tables splits the matrix by columns into tables that fit the width. Each has all rows and at least one column.
 func (m matrix) tables(width int) []*table {
-	var machines, ids []string
-	for _, machine := range m.machines {
-		machines, ids = append(machines, machineName(machine)), append(ids, machine.GetMetadata().GetName())
+	var machines []string
+	for _, machine := range m.Machines {
+		machines = append(machines, findings.Name(machine))
 	}
-	rows, columns := m.assumptions, machines
-	at := func(row, column int) cell { return proofCell(m.outcome(ids[column], m.assumptions[row])) }
+	rows, columns := m.Assumptions, machines
+	at := func(row, column int) cell { return proofCell(m.Result(m.Machines[column], m.Assumptions[row])) }
 	if len(machines) > widestMatrix {
-		rows, columns = machines, m.assumptions
-		at = func(row, column int) cell { return proofCell(m.outcome(ids[row], m.assumptions[column])) }
+		rows, columns = machines, m.Assumptions
+		at = func(row, column int) cell { return proofCell(m.Result(m.Machines[row], m.Assumptions[column])) }
 	}
-	title := strings.ToUpper(m.pool)
+	title := strings.ToUpper(m.Pool.GetMetadata().GetName())
 	first := utf8.RuneCountInString(title)
 	for _, r := range rows {
 		first = max(first, utf8.RuneCountInString(r))
@@ -253,60 +200,13 @@ func (m matrix) tables(width int) []*table {
 // columnWidth includes the gap before the column. FAIL is the longest outcome.
 func columnWidth(header string) int { return 3 + max(utf8.RuneCountInString(header), len("FAIL")) }
 
-// writeDetails prints the reasons for failed and unprovable proofs, and the totals.
-func (m matrix) writeDetails(w io.Writer) {
-	counts := map[provisionrv1.ProofState]int{}
-	reasons := map[string][]string{}
-	var order []string
-	for _, a := range m.assumptions {
-		for _, machine := range m.machines {
-			id := machine.GetMetadata().GetName()
-			counts[m.outcome(id, a)]++
-			for _, p := range m.proofs[id][a] {
-				switch p.State {
-				case provisionrv1.ProofState_PROOF_STATE_FAILED:
-					m.writeFailure(w, p)
-				case provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
-					reason := a + ": " + clean(p.Found)
-					if !slices.Contains(order, reason) {
-						order = append(order, reason)
-					}
-					if name := m.slotOf(id); !slices.Contains(reasons[reason], name) {
-						reasons[reason] = append(reasons[reason], name)
-					}
-				}
-			}
-		}
-	}
-	for _, reason := range order {
-		fmt.Fprintf(w, "n/a %s (%s)\n", reason, strings.Join(reasons[reason], ", "))
-	}
-	for _, machine := range m.machines {
-		if len(m.proofs[machine.GetMetadata().GetName()]) == 0 {
-			fmt.Fprintf(w, "%s has no proofs: it is %s\n", machineName(machine), enumText(machine.GetStatus().GetPhase()))
-		}
-	}
-	fmt.Fprintf(w, "pool %s: %d proven, %d failed, %d not provable, %d missing\n", m.pool,
-		counts[provisionrv1.ProofState_PROOF_STATE_PROVEN], counts[provisionrv1.ProofState_PROOF_STATE_FAILED],
-		counts[provisionrv1.ProofState_PROOF_STATE_UNPROVABLE], counts[provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED])
-}
-
-func (m matrix) writeFailure(w io.Writer, p *provisionrv1.Proof) {
-	fmt.Fprintln(w, red.paint(fmt.Sprintf("FAIL %s %s", m.slotOf(p.Machine), p.Assumption), colours(w)))
-	for _, line := range [][2]string{{"expected", p.Expected}, {"found", p.Found}, {"by", m.slotOf(p.Observer)}, {"remedy", p.Remedy}} {
-		if line[1] != "" {
-			fmt.Fprintf(w, "     %-9s %s\n", line[0]+":", clean(line[1]))
-		}
-	}
-}
-
 func writeProofsJSON(w io.Writer, matrices []matrix) error {
 	response := &provisionrv1.ListProofsResponse{}
 	for _, m := range matrices {
-		response.Machines = append(response.Machines, m.machines...)
-		for _, machine := range m.machines {
-			for _, a := range m.assumptions {
-				response.Proofs = append(response.Proofs, m.proofs[machine.GetMetadata().GetName()][a]...)
+		response.Machines = append(response.Machines, m.Machines...)
+		for _, machine := range m.Machines {
+			for _, a := range m.Assumptions {
+				response.Proofs = append(response.Proofs, m.Proofs(machine, a)...)
 			}
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // proven is a matrix of n machines with all assumptions proven, but for those of the second machine that fail.
@@ -25,7 +27,7 @@ func proven(n int, assumptions []string, fails ...string) matrix {
 			r.Proofs = append(r.Proofs, p)
 		}
 	}
-	return newMatrix("web", r)
+	return matrix{findings.NewSheet(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}, r)}
 }
 
 // The matrix is no wider than the terminal, whatever its size, and loses no cell.
@@ -64,7 +66,7 @@ func TestMatrixTellsWhatToDo(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := "FAIL web-2 hadoop.ptr\n     expected: x\n     found:    y[31m\n     by:       web-2\n     remedy:   do z\npool web: 5 proven, 1 failed, 0 not provable, 0 missing\n"
-	if !strings.HasSuffix(out.String(), want) || m.allProven() {
+	if !strings.HasSuffix(out.String(), want) || m.Holds() {
 		t.Errorf("got %q, want it to end with %q", out.String(), want)
 	}
 }
@@ -81,5 +83,16 @@ func TestJUnitIsXML(t *testing.T) {
 	}
 	if s := read.Suites[0]; s.Tests != 4 || s.Failures != 1 || s.Cases[3].Failure == nil || !strings.Contains(s.Cases[3].Failure.Text, "remedy: do z") {
 		t.Errorf("%+v", s)
+	}
+}
+
+// CI systems read the report and not the exit code.
+func TestJUnitFailsWithoutProofs(t *testing.T) {
+	short := proven(2, []string{"os"})
+	short.Pool.Spec = &provisionrv1.PoolSpec{Size: 3}
+	for name, m := range map[string]matrix{"too few machines": short, "no proofs": proven(1, nil)} {
+		if got := m.junitSuite().Failures; got != 1 {
+			t.Errorf("%s: got %d failures, want 1", name, got)
+		}
 	}
 }

@@ -27,12 +27,12 @@ func newWait(o *options) *cobra.Command {
 		Short: "Wait until objects are ready, deleted or have certain values",
 		Long: `Wait until the named objects, or all selected objects of a kind, meet a condition:
 
-  ready         a machine is ready, or a pool is ready and its latest change is proven
+  ready         a machine is ready and undisturbed, or a pool is ready and its latest change is proven
   deleted       the objects that existed at the start are gone
   FIELD=VALUE   a field selector, with fields as "provisionr get -o yaml" shows them
 
 Except for deleted, the command also waits for the objects to exist. The exit code is 1 after the
-timeout, or if a pool cannot become ready because its rollout has halted.`,
+timeout, or if a pool's change is halted, rolled back or superseded meanwhile.`,
 		Example: `  provisionr wait pool/web --for ready --timeout 10m
   provisionr wait machines -l env=prod --for status.agent.version=v1.4.0
   provisionr wait run/backup-7 --for 'state in (succeeded,failed)'`,
@@ -61,7 +61,8 @@ func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r reso
 	if deleted || rollout {
 		fields = ""
 	} else if fields == "ready" && r.name == "machines" {
-		fields = "status.phase=ready"
+		// A machine keeps its phase for a while when it is interrupted, distrusted or deleted.
+		fields = "status.phase=ready,!status.failure,!status.turn,!status.reboot,!status.quarantined,!metadata.deleted"
 	}
 	condition, err := query.NewSelector(r.message.ProtoReflect().Descriptor(), "", fields)
 	if err != nil {
@@ -94,7 +95,7 @@ func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r reso
 		return err
 	}
 	if rollout {
-		return untilReady(bounded, c, s, f.wait, slices.Sorted(maps.Keys(subjects)), true)
+		return untilReady(bounded, c, s, f.wait, goalsOf(slices.Sorted(maps.Keys(subjects)), true)...)
 	}
 	fmt.Fprintf(s.Out, "%s: %s\n", counted(len(subjects), v.kind), f.condition)
 	return nil

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,99 +8,31 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 )
-
-// generationProven reports whether a pool's current generation is proven on all of its existing machines. Machines that cannot be
-// launched yet are ignored, because the pool's state already reflects whether it has enough.
-func generationProven(p *provisionrv1.Pool, now scene) bool {
-	generation := p.GetMetadata().GetGeneration()
-	r := now.rollout(p.GetMetadata().GetName())
-	if r == nil {
-		return true
-	}
-	if r.GetGeneration() != generation || r.GetSettled() != generation {
-		return false
-	}
-	for _, m := range now.machines {
-		s := m.GetStatus()
-		// Until an upgrade has raised the feature level, servers record no proven generation.
-		proven := cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration())
-		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || s.GetPhase() == provisionrv1.Phase_PHASE_READY && proven < generation) {
-			return false
-		}
-	}
-	return true
-}
-
-// rollout returns a pool's rollout status, or nil if the servers report none.
-func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
-	for _, r := range s.rollouts {
-		if r.GetPool() == pool {
-			return r
-		}
-	}
-	return nil
-}
-
-// stallTimeout is how long machines may fail without any progress before a wait gives up. It allows for transient failures.
-const stallTimeout = time.Minute
-
-// stallDetector detects rollouts in which machines fail and nothing progresses.
-type stallDetector struct {
-	what  string
-	since time.Time
-}
-
-// checkStalled returns an error if the rollout needs an operator: it is halted, or machines have been failing without progress.
-func (s *stallDetector) checkStalled(r *provisionrv1.RolloutStatus, now time.Time) error {
-	if r.GetState() == "halted" {
-		return rolloutError(r, fmt.Sprintf("generation %d of pool %s is halted: %s", r.GetGeneration(), r.GetPool(), r.GetReason()))
-	}
-	var what, first string
-	for _, m := range r.GetMachines() {
-		what += m.GetMachine() + m.GetState() + dec(m.GetProven()) + " "
-		if m.GetState() == "failing" && first == "" {
-			first = m.GetMachine() + " fails: " + m.GetReason()
-		}
-	}
-	if first == "" || what != s.what {
-		s.what, s.since = what, now
-		return nil
-	}
-	if now.Sub(s.since) < stallTimeout {
-		return nil
-	}
-	return rolloutError(r, fmt.Sprintf("pool %s is not becoming ready: %s; the servers keep retrying", r.GetPool(), first))
-}
-
-// rolloutError builds an error from the failing machines' latest messages and the suggested commands.
-func rolloutError(r *provisionrv1.RolloutStatus, why string) error {
-	for _, m := range r.GetMachines() {
-		if m.GetState() == "failing" && !strings.Contains(why, m.GetReason()) {
-			why += fmt.Sprintf("\n  %s: %s", m.GetMachine(), clean(m.GetReason()))
-		}
-	}
-	var hints []string
-	for _, m := range r.GetRemedies() {
-		hints = append(hints, fmt.Sprintf("`%s` %s", m.GetCommand(), m.GetEffect()))
-	}
-	hints = append(hints, fmt.Sprintf("`provisionr rollout status %s` shows the details", r.GetPool()))
-	return errs.New(errs.Conflict, "%s", why).WithHint("%s", strings.Join(hints, "\nhint: "))
-}
 
 // waves reports when machines start and finish their turns, and what rollouts are waiting for.
 type waves struct {
-	// states holds each machine's last state by ID, turns the start of each open turn, and waits what each pool is waiting for.
-	states map[string]string
-	turns  map[string]time.Time
-	waits  map[string]string
+	// These three hold by ID each machine's last state, the start of its open turn, and what it was last awaited for.
+	states  map[string]string
+	turns   map[string]time.Time
+	awaited map[string]awaited
+	// waits holds what each pool is waiting for.
+	waits map[string]string
+}
+
+// awaited identifies what a machine is awaited for, whichever words its retries find.
+type awaited struct {
+	kind       provisionrv1.FailureKind
+	subject    string
+	generation uint64
 }
 
 // newLines returns one line for each change since the previous call.
 func (w *waves) newLines(now scene) []string {
 	if w.states == nil {
 		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
+		w.awaited = map[string]awaited{}
 	}
 	var out []string
 	for _, r := range now.rollouts {
@@ -122,6 +53,11 @@ func (w *waves) newLines(now scene) []string {
 					out = append(out, fmt.Sprintf("%s has generation %d", m.GetMachine(), r.GetGeneration()))
 				}
 			}
+			what := awaited{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
+			if isAwaited(m) && what != w.awaited[m.GetId()] {
+				w.awaited[m.GetId()] = what
+				out = append(out, awaitedText(m))
+			}
 		}
 		waits := waitsFor(r)
 		about := waits
@@ -134,6 +70,19 @@ func (w *waves) newLines(now scene) []string {
 		w.waits[r.GetPool()] = about
 	}
 	return out
+}
+
+// hasTime reports whether a machine is at work on a change, and the servers wait for it until a deadline.
+func hasTime(m *provisionrv1.RolloutMachine) bool {
+	return (m.GetState() == "turn" || m.GetState() == "changing") && m.GetDeadline() != nil
+}
+
+// isAwaited reports whether a machine still has time for something that does not work yet, such as a service that is starting.
+func isAwaited(m *provisionrv1.RolloutMachine) bool { return hasTime(m) && m.GetFailure() != nil }
+
+func awaitedText(m *provisionrv1.RolloutMachine) string {
+	deadline := m.GetDeadline().AsTime().Local().Format(time.TimeOnly)
+	return fmt.Sprintf("waiting until %s for %s", deadline, findings.Headline(m.GetMachine(), m.GetFailure()))
 }
 
 // waitsFor describes what blocks a rollout and the command that unblocks it, or returns "".

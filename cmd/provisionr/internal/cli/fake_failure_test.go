@@ -1,0 +1,49 @@
+package cli_test
+
+import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+// outcomes names the pools whose generation 1 is followed by another before anyone can look, and says what became of it.
+var outcomes = map[string]provisionrv1.OutcomeState{
+	"undone":    provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK,
+	"overtaken": provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
+	"followed":  provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN,
+}
+
+func typo(slot string) *provisionrv1.SlotFailure {
+	return &provisionrv1.SlotFailure{Slot: slot, Failure: &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_UNIT, Subject: "service/nginx.service", Cause: `unknown directive "lisen" in hello.conf:2`,
+		Since: hoursAgo(), Evidence: []string{"nginx: \x1b[31mtest failed"}, Next: "the agent retries", Command: "provisionr logs " + slot + " nginx",
+	}}
+}
+
+// illStatus describes the pool ill: the first machine fails, the second is silent, and the disk of the third is filling up.
+func illStatus(index uint32) *provisionrv1.MachineStatus {
+	switch index {
+	case 1:
+		return &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED, Failure: typo("ill-1").Failure}
+	case 2:
+		return &provisionrv1.MachineStatus{
+			Phase: provisionrv1.Phase_PHASE_UNREACHABLE, StillServes: true,
+			Failure: &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_SILENT, Subject: "agent", Cause: "not connected"},
+		}
+	}
+	return &provisionrv1.MachineStatus{
+		Phase:    provisionrv1.Phase_PHASE_READY,
+		Warnings: []*provisionrv1.Failure{{Kind: provisionrv1.FailureKind_FAILURE_KIND_DISK, Subject: "/data", Cause: "almost full"}},
+		Facts: &provisionrv1.Facts{Filesystems: []*provisionrv1.DiskUsage{
+			{Path: "/data", SizeBytes: 10 << 30, AvailableBytes: 512 << 20, Inodes: 1000, AvailableInodes: 600},
+		}},
+	}
+}
+
+// sicken makes the proofs of the pool ill match its machines.
+func sicken(proofs []*provisionrv1.Proof) {
+	for _, p := range proofs {
+		switch {
+		case p.Observer == "m-ill-2":
+			p.State, p.Missing = 0, &provisionrv1.MissingProof{Reason: "the agent of ill-2 is not connected", Observed: hoursAgo(), Last: p.State}
+		case p.Machine == "m-ill-1" && p.Assumption == "os":
+			p.State, p.Failure = provisionrv1.ProofState_PROOF_STATE_FAILED, typo("ill-1").Failure
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
+)
+
+// writeObjections prints what speaks against the pool and its machines, unless the results say it already.
+func (m matrix) writeObjections(w io.Writer) {
+	if objection := m.PoolObjection(); objection != "" {
+		fmt.Fprintln(w, red.paint(clean(objection), colours(w)))
+		writeDetail(w, "run", "provisionr describe pool "+m.Pool.GetMetadata().GetName())
+	}
+	for _, machine := range m.Machines {
+		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
+			writeFailure(w, findings.Name(machine), objection)
+		}
+	}
+}
+
+// explains reports whether a machine's results show a failure.
+func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure) bool {
+	totals := m.Totals(machine)
+	switch f.GetKind() {
+	case provisionrv1.FailureKind_FAILURE_KIND_SILENT:
+		return totals[findings.Missing] > 0
+	case provisionrv1.FailureKind_FAILURE_KIND_STEP:
+		return false // A proof shows what the step has not achieved, but not why.
+	}
+	return totals[findings.Failed] > 0
+}
+
+// writeResults explains the results that are not proven.
+func (m matrix) writeResults(w io.Writer) {
+	var reasons []string
+	slots := map[string][]string{}
+	for _, a := range m.Assumptions {
+		for _, machine := range m.Machines {
+			for _, p := range m.Proofs(machine, a) {
+				switch m.ResultOf(p) {
+				case findings.Failed:
+					m.writeFailed(w, p)
+				case findings.Unprovable:
+					reason := a + ": " + clean(p.GetFound())
+					if slots[reason] == nil {
+						reasons = append(reasons, reason)
+					}
+					slots[reason] = append(slots[reason], findings.Name(machine))
+				}
+			}
+		}
+	}
+	for _, reason := range reasons {
+		fmt.Fprintf(w, "n/a %s (%s)\n", reason, strings.Join(slices.Compact(slots[reason]), ", "))
+	}
+	gaps := m.Gaps()
+	for _, gap := range gaps {
+		fmt.Fprintln(w, red.paint(fmt.Sprintf("MISSING %s: %s", gap.Slot, gapText(gap)), colours(w)))
+	}
+	if len(gaps) > 0 {
+		writeDetail(w, "run", "provisionr why "+gaps[0].Slot)
+	}
+}
+
+// gapText says which results are missing, why, and how old they are.
+func gapText(gap findings.Gap) string {
+	what := counted(len(gap.Assumptions), "proof")
+	if len(gap.Assumptions) == 1 {
+		what = gap.Assumptions[0]
+	}
+	if gap.Observed != nil {
+		what += ", last reported " + age(gap.Observed) + " ago"
+	}
+	return clean(what + ": " + gap.Reason)
+}
+
+func (m matrix) writeFailed(w io.Writer, p *provisionrv1.Proof) {
+	slot := m.Name(p.GetMachine())
+	if f := p.GetFailure(); f != nil {
+		fmt.Fprint(w, red.paint("FAIL ", colours(w)))
+		writeFailure(w, slot+" "+p.GetAssumption(), f)
+		if f.GetCommand() == "" {
+			writeDetail(w, "remedy", p.GetRemedy())
+		}
+		return
+	}
+	fmt.Fprintln(w, red.paint(clean("FAIL "+slot+" "+p.GetAssumption()), colours(w)))
+	writeDetail(w, "expected", p.GetExpected())
+	writeDetail(w, "found", p.GetFound())
+	writeDetail(w, "by", m.Name(p.GetObserver()))
+	writeDetail(w, "remedy", remedyOf(p))
+}
+
+func remedyOf(p *provisionrv1.Proof) string {
+	if p.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE {
+		return cmp.Or(p.GetRemedy(), "it cannot be checked here; to accept that, add "+p.GetAssumption()+" to spec.verify.unprovable")
+	}
+	return p.GetRemedy()
+}
+
+func (m matrix) writeWarnings(w io.Writer) {
+	for _, machine := range m.Machines {
+		for _, warning := range machine.GetStatus().GetWarnings() {
+			fmt.Fprintln(w, yellow.paint("warning: "+clean(findings.Headline(findings.Name(machine), warning)), colours(w)))
+		}
+	}
+}
+
+func (m matrix) writeTotals(w io.Writer) {
+	fmt.Fprintf(w, "pool %s: %s\n", m.Pool.GetMetadata().GetName(), m.Totals(m.Machines...))
+}
