@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -19,7 +20,7 @@ func (r *request) machineProposal(ctx context.Context, method, label, verb strin
 	if err != nil {
 		return nil, nil, err
 	}
-	slot, others := m.GetSpec().GetSlot(), inService(pool)
+	slot, others := m.GetSpec().GetSlot(), int(findings.Ready(pool.GetStatus()))
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
 		others = max(0, others-1)
 	}

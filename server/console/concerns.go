@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -27,6 +28,8 @@ type concern struct {
 	Since                *timestamppb.Timestamp
 	// URL leads to the explanation, and identifies the concern.
 	URL string
+	// Failure, if set, comes before the title and replaces the detail.
+	Failure *provisionrv1.SlotFailure
 }
 
 // clusterConcerns returns the concerns that belong to no pool: approvals first, then stopped runs and servers.
@@ -74,7 +77,7 @@ func memberConcerns(members []*provisionrv1.MemberStatus) []concern {
 // poolConcerns returns what needs a person in a pool. The rollout may be nil.
 func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []concern {
 	name := nameOf(pool)
-	var concerns []concern
+	var concerns, warnings []concern
 	// A large pool queues for its provider's rate limit, which needs no person as long as launches succeed.
 	advancing := slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool {
 		return m.GetStatus().GetProviderId() != "" && now.Sub(m.GetStatus().GetLaunchedAt().AsTime()) < slowBoot
@@ -83,10 +86,18 @@ func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, 
 		if advancing && m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING {
 			continue
 		}
-		if state, what, detail := machineTrouble(m.GetStatus(), now); state != "" {
-			concerns = append(concerns, concern{state, m.GetSpec().GetSlot() + " " + what, detail, m.GetStatus().GetSince(), "/machines/" + nameOf(m)})
+		s, slot, url := m.GetStatus(), m.GetSpec().GetSlot(), "/machines/"+nameOf(m)
+		if state, what, detail := machineTrouble(m, now); state != "" {
+			since := cmp.Or(s.GetFailure().GetSince(), s.GetSince())
+			concerns = append(concerns, concern{state, slot + " " + what, detail, since, url, slotFailure(slot, s.GetFailure())})
+		} else if len(s.GetWarnings()) > 0 && !findings.Leaves(m) {
+			first := s.GetWarnings()[0]
+			warnings = append(warnings, concern{"warning", slot + " stays in service", "", first.GetSince(), url, slotFailure(slot, first)})
 		}
 	}
+	concerns = append(concerns, warnings...)
+	status := pool.GetStatus()
+	unexplained := status.GetState() == "degraded" && len(concerns) == len(warnings) && !waitsForPerson(rollout)
 	if more := len(concerns) - maxMachineConcerns; more > 1 {
 		rest := concern{State: concerns[maxMachineConcerns].State, URL: "/pools/" + name + "?phase=" + notReady}
 		rest.Title = fmt.Sprintf("%d more machines of %s need attention", more, name)
@@ -94,25 +105,39 @@ func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, 
 	}
 	if state := rollout.GetState(); waitsForPerson(rollout) {
 		title := "The rollout of " + name + " is " + state
-		concerns = slices.Insert(concerns, 0, concern{state, title, rollout.GetReason(), rollout.GetStateSince(), "/pools/" + name + "/rollout"})
+		stopped := concern{state, title, rollout.GetReason(), rollout.GetStateSince(), "/pools/" + name + "/rollout", rollout.GetFailure()}
+		concerns = slices.Insert(slices.DeleteFunc(concerns, showing(stopped.Failure)), 0, stopped)
 	}
-	if status := pool.GetStatus(); len(concerns) == 0 && status.GetState() == "degraded" {
-		return []concern{{State: "degraded", Title: "Pool " + name + " is degraded", Detail: status.GetMessage(), URL: "/pools/" + name + "/proofs"}}
+	if unexplained {
+		degraded := concern{State: "degraded", Title: "Pool " + name + " is degraded", Detail: status.GetMessage(), URL: "/pools/" + name + "/proofs"}
+		concerns = slices.Insert(concerns, 0, degraded)
 	}
 	return concerns
 }
 
+// showing selects the concerns that show a failure, so that a page need not repeat it.
+func showing(f *provisionrv1.SlotFailure) func(concern) bool {
+	return func(c concern) bool {
+		return f != nil && c.Failure.GetSlot() == f.GetSlot() && c.Failure.GetFailure().GetKind() == f.GetFailure().GetKind()
+	}
+}
+
 // machineTrouble says what is wrong with a machine. The state is empty if nothing is.
-func machineTrouble(s *provisionrv1.MachineStatus, now time.Time) (state, what, detail string) {
+func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail string) {
+	s := m.GetStatus()
 	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
 	case phase == provisionrv1.Phase_PHASE_FAILED:
 		return "failed", "failed to start", s.GetReason()
-	case phase >= provisionrv1.Phase_PHASE_DRAINING, s.GetReboot() != nil:
+	case findings.Leaves(m), s.GetReboot() != nil:
 		// It is out of service on purpose.
 	case s.GetQuarantined() != "":
 		return "quarantined", "is no longer trusted", s.GetQuarantined()
+	case s.GetStillServes():
+		return "unreachable", "does not answer; " + findings.StillServes, s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return "unreachable", "does not answer", s.GetReason()
+	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:
+		// It has until the deadline of its turn.
 	case s.GetAgent().GetFailed():
 		return "failing", "cannot converge", s.GetAgent().GetMessage()
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:

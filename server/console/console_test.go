@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -145,7 +146,9 @@ func TestCopiedCommandsSurviveAShell(t *testing.T) {
 
 func TestMachinesOnAnEarlierGenerationCountAsReady(t *testing.T) {
 	f := newFixture(t)
-	rollOut := func(p *provisionrv1.Pool) { p.Spec.Size, p.Status.Ready, p.Status.Behind = 6, 1, 5 }
+	rollOut := func(p *provisionrv1.Pool) {
+		p.Spec.Size, p.Status = 6, &provisionrv1.PoolStatus{Available: 6, UpToDate: 1}
+	}
 	f.answer = func(_, resp any) error {
 		switch resp := resp.(type) {
 		case *provisionrv1.Pool:
@@ -157,7 +160,35 @@ func TestMachinesOnAnEarlierGenerationCountAsReady(t *testing.T) {
 		}
 		return nil
 	}
-	expect(t, f.send("GET", "/"), http.StatusOK, "<strong>6</strong> of 6 ready (5 on an earlier generation)")
-	expect(t, f.send("GET", "/pools/web"), http.StatusOK, "6 of 6 ready (5 on an earlier generation)")
+	expect(t, f.send("GET", "/"), http.StatusOK, "<strong>6</strong> of 6 ready, 1 up to date")
+	expect(t, f.send("GET", "/pools/web"), http.StatusOK, "6 of 6 ready, 1 up to date")
 	expect(t, f.send("GET", "/machines/web-1/reboot"), http.StatusOK, "has 5 machines ready")
+}
+
+func TestProofsOfASilentMachineAreMissingWithTheirAge(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if list, ok := resp.(*provisionrv1.ListProofsResponse); ok {
+			list.Proofs[0].State, list.Proofs[0].Missing.Observed = 0, timestamppb.New(time.Now().Add(-3*time.Hour))
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "0 proven, 0 failed, 0 not provable, 1 missing")
+	expect(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "3 h ago")
+	expect(t, f.send("GET", "/machines/web-1/proofs"), http.StatusOK, "3 h ago")
+}
+
+func TestRolloutPageTellsWhatWasRolledBack(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(req, resp any) error {
+		if get, ok := req.(*provisionrv1.GetRolloutRequest); ok && get.Generation == 1 {
+			resp.(*provisionrv1.RolloutStatus).Outcome = &provisionrv1.GenerationOutcome{
+				Generation: 1, State: provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, EndedBy: 2,
+				Failure: slotFailure("web-1", &provisionrv1.Failure{Subject: "service/nginx.service", Cause: "unknown \x1b[31mdirective"}),
+			}
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "was rolled back by generation 2")
+	expect(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "<b>web-1: service/nginx.service: unknown directive</b>")
 }

@@ -11,12 +11,20 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
-		"ago":     func(t time.Time) string { return relative(time.Since(t)) },
-		"bytes":   byteSize,
+		"ago":         func(t time.Time) string { return relative(time.Since(t)) },
+		"bytes":       findings.Bytes,
+		"failureOf":   slotFailure,
+		"headline":    func(slot string, f *provisionrv1.Failure) string { return plainText(findings.Headline(slot, f)) },
+		"stillServes": func() string { return findings.StillServes },
+		"usage":       findings.Usage,
+		"undoCause":   findings.UndoCause,
+
 		"count":   count,
 		"elapsed": elapsed,
 		"hint":    errs.HintOf,
@@ -43,7 +51,7 @@ func tone(state string) string {
 		return "good"
 	case "degraded", "unreachable", "failed", "failing", "halted", "rejected", "orphan", "missing", "denied", "unauthenticated", "quarantined":
 		return "bad"
-	case "waiting", "paused", "unknown", "unprovable", "expired", "differs", "slow", "disabled", "blocked":
+	case "waiting", "paused", "unknown", "unprovable", "expired", "differs", "slow", "warning", "disabled", "blocked":
 		return "warn"
 	case "launching", "booting", "joining", "converging", "progressing", "running", "turn", "changing", "settling", "undoing":
 		return "busy"
@@ -89,11 +97,12 @@ func elapsed(start, end *timestamppb.Timestamp) string {
 	return duration(cmp.Or(end, timestamppb.Now()).AsTime().Sub(start.AsTime()))
 }
 
-func byteSize(n uint64) string {
-	if n < 1<<30 {
-		return fmt.Sprintf("%d MiB", n>>20)
+// slotFailure is the argument of the template "failure", which shows nothing for nil.
+func slotFailure(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
+	if f == nil {
+		return nil
 	}
-	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
 }
 
 func count(n int, noun string) string {

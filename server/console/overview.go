@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -20,10 +21,9 @@ type overviewView struct {
 
 type poolCard struct {
 	*provisionrv1.Pool
-	InService  int
-	BehindNote string
-	Cells      []cell
-	Phases     []phaseShare
+	Ready, UpToDate uint32
+	Cells           []cell
+	Phases          []phaseShare
 }
 
 func overviewPage(ctx context.Context, r *request) (*page, error) {
@@ -46,7 +46,8 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 			return nil, err
 		}
 		concerns = append(concerns, poolConcerns(pool, rollout, own, time.Now())...)
-		card := poolCard{Pool: pool, InService: inService(pool), BehindNote: behindNote(pool), Phases: phaseShares(own)}
+		status := pool.GetStatus()
+		card := poolCard{Pool: pool, Ready: findings.Ready(status), UpToDate: findings.UpToDate(status), Phases: phaseShares(own)}
 		if len(own) <= maxCardCells {
 			card.Cells = cells(pool, own)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -34,26 +35,13 @@ func poolTab(fill func(context.Context, *request, *provisionrv1.Pool, *page) err
 		base := "/pools/" + name
 		p := &page{
 			Title: name, State: pool.GetStatus().GetState(), Parents: poolParents(name)[:1], Refresh: onEvents(name),
-			Subtitle: fmt.Sprintf("%d of %d ready%s · %s %s · generation %d", inService(pool), pool.GetSpec().GetSize(), behindNote(pool),
+			Subtitle: fmt.Sprintf("%s · %s %s · generation %d", findings.Figures(pool),
 				system.GetDistribution(), system.GetRelease(), pool.GetMetadata().GetGeneration()),
 			Tabs:    tabs(base, "Machines", "Rollout", "Proofs", "Revisions", "Charts", "Events"),
 			Actions: r.offer(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"}),
 		}
 		return p, fill(ctx, r, pool, p)
 	}
-}
-
-// inService counts a pool's ready machines of any generation. PoolStatus.ready counts only those of the current one.
-func inService(pool *provisionrv1.Pool) int {
-	return int(pool.GetStatus().GetReady() + pool.GetStatus().GetBehind())
-}
-
-// behindNote qualifies that count during a rollout, in the same words as the CLI.
-func behindNote(pool *provisionrv1.Pool) string {
-	if n := pool.GetStatus().GetBehind(); n > 0 {
-		return fmt.Sprintf(" (%d on an earlier generation)", n)
-	}
-	return ""
 }
 
 // tabs links the first tab to base, and the others to their names below it.
@@ -93,6 +81,9 @@ func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *p
 	}
 	if rollout != nil {
 		v.Rollout = r.describeRollout(pool, rollout)
+		if slices.ContainsFunc(v.Concerns, showing(v.Rollout.Failure)) {
+			v.Rollout.Failure = nil
+		}
 	}
 	machines = filter(machines, func(m *provisionrv1.Machine) bool {
 		phase := m.GetStatus().GetPhase()

@@ -1,69 +1,66 @@
 package console
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"net/url"
-	"slices"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 type matrixView struct {
 	Assumptions []string
-	Machines    paged[*provisionrv1.Machine]
-	// Outcomes holds, by machine ID and assumption, the worst result of any observer.
-	Outcomes      map[string]map[string]string
-	Total, Failed int
+	Totals      findings.Totals
+	// Objection is what speaks against the pool as a whole.
+	Objection string
+	Gaps      []findings.Gap
+	Machines  paged[matrixRow]
 }
 
-func (r *request) listProofs(ctx context.Context, pool string) (*provisionrv1.ListProofsResponse, error) {
-	return r.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool, Consistency: local})
+type matrixRow struct {
+	*provisionrv1.Machine
+	// Results has one entry for each assumption.
+	Results []findings.Result
+	// Objection is set if something speaks against the machine although its results hold.
+	Objection *provisionrv1.Failure
+}
+
+func (r *request) sheetOf(ctx context.Context, pool *provisionrv1.Pool) (findings.Sheet, error) {
+	list, err := r.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: nameOf(pool), Consistency: local})
+	return findings.NewSheet(pool, list), err
 }
 
 func poolProofs(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
-	list, err := r.listProofs(ctx, nameOf(pool))
-	p.view, p.Data, p.Command = "matrix", newMatrix(r.URL, list), command("verify", nameOf(pool))
+	sheet, err := r.sheetOf(ctx, pool)
+	p.view, p.Data, p.Command = "matrix", newMatrix(r.URL, sheet), command("verify", nameOf(pool))
 	return err
 }
 
-// newMatrix arranges proofs by machine and assumption. Machines with a failure come first.
-func newMatrix(u *url.URL, list *provisionrv1.ListProofsResponse) matrixView {
-	v := matrixView{Total: len(list.GetProofs()), Outcomes: map[string]map[string]string{}}
-	assumptions, failing := map[string]bool{}, map[string]bool{}
-	for _, proof := range list.GetProofs() {
-		assumptions[proof.GetAssumption()] = true
-		if proof.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED {
-			failing[proof.GetMachine()] = true
-			v.Failed++
+// newMatrix arranges results by machine and assumption. Machines that make `verify` fail come first.
+func newMatrix(u *url.URL, sheet findings.Sheet) matrixView {
+	var rows []matrixRow
+	for _, m := range sheet.Machines {
+		row := matrixRow{Machine: m}
+		for _, assumption := range sheet.Assumptions {
+			row.Results = append(row.Results, sheet.Result(m, assumption))
 		}
-	}
-	v.Assumptions = slices.Sorted(maps.Keys(assumptions))
-	v.Machines = paginate(u, "page", firstIf(sortedBySlot(list.GetMachines()), func(m *provisionrv1.Machine) bool { return failing[nameOf(m)] }))
-	for _, m := range v.Machines.Rows {
-		v.Outcomes[nameOf(m)] = map[string]string{}
-	}
-	for _, proof := range list.GetProofs() {
-		if row := v.Outcomes[proof.GetMachine()]; row != nil {
-			row[proof.GetAssumption()] = worse(row[proof.GetAssumption()], word(proof.GetState()))
+		if sheet.Totals(m).Hold() {
+			row.Objection = sheet.Objection(m)
 		}
+		rows = append(rows, row)
 	}
-	return v
-}
-
-func worse(a, b string) string {
-	order := []string{"proven", "unprovable", "failed"}
-	if slices.Index(order, a) > slices.Index(order, b) {
-		return a
+	rows = firstIf(rows, func(row matrixRow) bool { return row.Objection != nil || !sheet.Totals(row.Machine).Hold() })
+	return matrixView{
+		Assumptions: sheet.Assumptions, Totals: sheet.Totals(sheet.Machines...), Objection: sheet.PoolObjection(),
+		Gaps: head(sheet.Gaps(), pageSize), Machines: paginate(u, "page", rows),
 	}
-	return b
 }
 
 // evidence is what all observers found about one assumption on one machine.
 type evidence struct {
-	Assumption, State string
-	Observations      []observation
+	Assumption   string
+	Result       findings.Result
+	Observations []observation
 }
 
 type observation struct {
@@ -72,27 +69,30 @@ type observation struct {
 	By string
 }
 
-func (e evidence) failed() bool { return e.State == "failed" }
+func (e evidence) failed() bool { return e.Result == findings.Failed }
 
 // evidenceOf returns the proofs about a machine, failures first.
 func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine) ([]evidence, error) {
-	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+	if findings.Leaves(m) {
 		return nil, nil // Its pool may be gone too.
 	}
-	list, err := r.listProofs(ctx, m.GetSpec().GetPool())
-	observers := map[string]string{}
-	for _, other := range list.GetMachines() {
-		observers[nameOf(other)] = other.GetSpec().GetSlot()
+	pool, err := r.getPool(ctx, m.GetSpec().GetPool())
+	if err != nil {
+		return nil, err
 	}
-	observers[nameOf(m)] = "itself"
-	found := map[string]evidence{}
-	for _, proof := range list.GetProofs() {
-		if proof.GetMachine() == nameOf(m) {
-			name, by := proof.GetAssumption(), cmp.Or(observers[proof.GetObserver()], proof.GetObserver())
-			found[name] = evidence{name, worse(found[name].State, word(proof.GetState())), append(found[name].Observations, observation{proof, by})}
+	sheet, err := r.sheetOf(ctx, pool)
+	var all []evidence
+	for _, assumption := range sheet.Assumptions {
+		e := evidence{Assumption: assumption, Result: sheet.Result(m, assumption)}
+		for _, proof := range sheet.Proofs(m, assumption) {
+			by := sheet.Name(proof.GetObserver())
+			if proof.GetObserver() == nameOf(m) {
+				by = "itself"
+			}
+			e.Observations = append(e.Observations, observation{proof, by})
 		}
+		all = append(all, e)
 	}
-	all := slices.SortedFunc(maps.Values(found), func(a, b evidence) int { return cmp.Compare(a.Assumption, b.Assumption) })
 	return firstIf(all, evidence.failed), err
 }
 

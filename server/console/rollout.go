@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 )
@@ -15,8 +16,11 @@ const maxWaves = 8
 
 type rolloutView struct {
 	Status  *provisionrv1.RolloutStatus
-	Waves   []wave
-	Actions []link
+	Failure *provisionrv1.SlotFailure
+	// Previous is set if the generation before this one was never proven.
+	Previous *ending
+	Waves    []wave
+	Actions  []link
 	// Interrupts counts the machines by what the change interrupts on them.
 	Interrupts map[string]int
 	Machines   paged[*provisionrv1.RolloutMachine]
@@ -32,10 +36,31 @@ func (r *request) getRollout(ctx context.Context, pool string) (*provisionrv1.Ro
 	return r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Consistency: local})
 }
 
+// ending says how a generation was rolled back or superseded.
+type ending struct {
+	Text    string
+	Failure *provisionrv1.SlotFailure
+}
+
+// endingOf returns nil unless a generation has ended in one of these ways.
+func (r *request) endingOf(ctx context.Context, pool string, generation uint64) (*ending, error) {
+	if generation == 0 {
+		return nil, nil
+	}
+	status, err := r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Generation: generation, Consistency: local})
+	if errs.Is(err, errs.NotFound) {
+		return nil, nil
+	}
+	if outcome := status.GetOutcome(); findings.Ended(outcome) {
+		return &ending{findings.Ending(pool, outcome), outcome.GetFailure()}, nil
+	}
+	return nil, err
+}
+
 // openRollout returns a pool's rollout, or nil if no change is under way or stopped.
 func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*provisionrv1.RolloutStatus, error) {
 	// GetRollout reads all events, which an overview of many idle pools should not pay for.
-	if own := pool.GetRollout(); pool.GetStatus().GetReady() == pool.GetSpec().GetSize() && own.GetPaused() == "" && own.GetHalted() == "" {
+	if own := pool.GetRollout(); findings.UpToDate(pool.GetStatus()) == pool.GetSpec().GetSize() && own.GetPaused() == "" && own.GetHalted() == "" {
 		return nil, nil
 	}
 	status, err := r.getRollout(ctx, nameOf(pool))
@@ -59,7 +84,7 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 		actions = append(actions, link{Text: "Undo", URL: base + "/undo", Primary: status.GetState() == "halted"})
 	}
 	v := &rolloutView{
-		Status: status, Interrupts: map[string]int{},
+		Status: status, Failure: status.GetFailure(), Interrupts: map[string]int{},
 		Waves:   waves(pool.GetSpec().GetRollout().GetWaves(), int(status.GetSize()), int(status.GetDone())),
 		Actions: r.offer(provisionrv1.RolloutService_PauseRollout_FullMethodName, nameOf(pool), actions...),
 	}
@@ -103,6 +128,10 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 		return err
 	}
 	v := r.describeRollout(pool, status)
+	// Someone who watches this page must not take the success of a rollback for that of their change.
+	if v.Previous, err = r.endingOf(ctx, nameOf(pool), status.GetGeneration()-1); err != nil {
+		return err
+	}
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
 	v.Machines = paginate(r.URL, "page", firstIf(status.GetMachines(), active))
 	v.Diff, err = r.generationDiff(ctx, nameOf(pool), status.GetGeneration())
@@ -113,6 +142,7 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 type revisionsView struct {
 	Revisions paged[*provisionrv1.RevisionInfo]
 	Selected  uint64
+	Ending    *ending
 	Diff      []*provisionrv1.FieldChange
 	Actions   []link
 }
@@ -131,6 +161,9 @@ func poolRevisions(ctx context.Context, r *request, pool *provisionrv1.Pool, p *
 	if v.Selected < current {
 		back := link{Text: "Return to this generation", URL: fmt.Sprintf("/pools/%s/undo?to=%d", name, v.Selected)}
 		v.Actions = r.offer(provisionrv1.RolloutService_UndoRollout_FullMethodName, name, back)
+	}
+	if v.Ending, err = r.endingOf(ctx, name, v.Selected); err != nil {
+		return err
 	}
 	v.Diff, err = r.generationDiff(ctx, name, v.Selected)
 	p.view, p.Data, p.Command = "revisions", v, command("rollout history", name)

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -85,15 +86,27 @@ func TestQueuedLaunchesAreAConcernOnlyWhenTheyStall(t *testing.T) {
 }
 
 func TestMatrixShowsTheWorstObservationFirst(t *testing.T) {
-	v := newMatrix(&url.URL{}, &provisionrv1.ListProofsResponse{
+	v := newMatrix(&url.URL{}, findings.NewSheet(nil, &provisionrv1.ListProofsResponse{
 		Machines: []*provisionrv1.Machine{machineIn("a", provisionrv1.Phase_PHASE_READY), machineIn("b", provisionrv1.Phase_PHASE_READY)},
 		Proofs: []*provisionrv1.Proof{
+			{Machine: "a", Observer: "a", Assumption: "ssh", State: provisionrv1.ProofState_PROOF_STATE_PROVEN},
 			{Machine: "b", Observer: "a", Assumption: "ssh", State: provisionrv1.ProofState_PROOF_STATE_FAILED},
 			{Machine: "b", Observer: "b", Assumption: "ssh", State: provisionrv1.ProofState_PROOF_STATE_PROVEN},
 		},
-	})
+	}))
 	equal(t, namesOf(v.Machines.Rows), "[b a]")
-	equal(t, v.Outcomes["b"]["ssh"], "failed")
+	equal(t, v.Machines.Rows[0].Results, "[failed]")
+}
+
+func TestWarningsNeedAPersonButHideNothing(t *testing.T) {
+	full := machineIn("a", provisionrv1.Phase_PHASE_READY)
+	full.Status.Warnings = []*provisionrv1.Failure{{Kind: provisionrv1.FailureKind_FAILURE_KIND_DISK}}
+	pool := &provisionrv1.Pool{Status: &provisionrv1.PoolStatus{State: "degraded"}}
+	var states []string
+	for _, c := range poolConcerns(pool, nil, []*provisionrv1.Machine{full}, time.Unix(0, 0)) {
+		states = append(states, c.State)
+	}
+	equal(t, states, "[degraded warning]")
 }
 
 func TestRecordsArePairedInBothDirections(t *testing.T) {
