@@ -2,8 +2,10 @@ package prove
 
 import (
 	"context"
+	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -16,7 +18,9 @@ func (p *Prover) commonProofs(whole context.Context, s *desired.State, run outco
 	m := s.Machine
 	return []proof{
 		{"os", func(context.Context) verdict { return p.os(m.GetOs()) }},
-		{"packages", func(context.Context) verdict { return both(resources(run, "packages", "package"), p.packages(s)) }},
+		{"packages", func(context.Context) verdict {
+			return unlessFailing(run, "proxy", both(resources(run, "packages", "package"), p.packages(s)))
+		}},
 		{"files", func(context.Context) verdict { return both(resources(run, "files", "file"), p.files(s)) }},
 		{"users", func(context.Context) verdict {
 			return both(resources(run, "users", "user", "group", "account"), p.users(s))
@@ -24,16 +28,13 @@ func (p *Prover) commonProofs(whole context.Context, s *desired.State, run outco
 		{"hostname", func(context.Context) verdict { return p.hostname(m.GetName(), run) }},
 		{"dns.forward", func(ctx context.Context) verdict { return p.forward(ctx, s, m.GetFqdn(), m.GetAddress()) }},
 		{"dns.reverse", func(ctx context.Context) verdict { return p.reverse(ctx, s, m.GetFqdn(), m.GetAddress()) }},
-		{"resolver", func(ctx context.Context) verdict { return p.agreement(ctx, s) }},
-		{"clock", func(ctx context.Context) verdict { return p.clock(ctx, s) }},
+		{"resolver", func(ctx context.Context) verdict { return unlessFailing(run, "resolver", p.agreement(ctx, s)) }},
+		{"clock", func(ctx context.Context) verdict { return unlessFailing(run, "ntp", p.clock(ctx, s)) }},
 		{"firewall", func(ctx context.Context) verdict { return p.firewall(ctx, s, run) }},
 		{"services", func(ctx context.Context) verdict { return p.services(ctx, s, run) }},
 		{"ssh", func(context.Context) verdict {
 			answers := both(p.ssh(whole, m.GetAddress()), p.certified(s))
-			if v := resources(run, "ssh settings", "ssh"); v.state == agentv1.ProofState_PROOF_STATE_FAILED {
-				return v
-			}
-			return answers
+			return unlessFailing(run, "ssh", unlessFailing(run, "sshd", answers))
 		}},
 	}
 }
@@ -92,6 +93,35 @@ func both(resource, seen verdict) verdict {
 		seen.found = resource.found
 	}
 	return seen
+}
+
+// unlessFailing returns what was seen, unless a resource of the kind fails or differs in an audit. A wait for a turn does not count.
+func unlessFailing(run outcomes, kind string, seen verdict) verdict {
+	v := resources(run, kind+" settings", kind)
+	if v.state != agentv1.ProofState_PROOF_STATE_FAILED {
+		return seen
+	}
+	last, err := run()
+	failing := func(o converge.Outcome) bool {
+		return strings.HasPrefix(o.Resource, kind+"/") && !o.Waits() && o.Err != nil
+	}
+	if err == nil && !slices.ContainsFunc(last.Outcomes, failing) {
+		return seen
+	}
+	return v
+}
+
+// blind is the verdict when the observation itself fails.
+func blind(expected string, err error) verdict {
+	return unprovable(expected, "cannot look: "+firstLine(err.Error()), "see dmesg on the machine, and the agent's log")
+}
+
+// noting adds to a proven verdict what an operator should know although the manifest allows it.
+func (v verdict) noting(what string, names []string) verdict {
+	if v.state == agentv1.ProofState_PROOF_STATE_PROVEN && len(names) > 0 {
+		v.found += "; " + what + ": " + strings.Join(names, ", ")
+	}
+	return v
 }
 
 // nothing is the verdict when there is nothing to observe, so that the resource's check decides.

@@ -63,7 +63,7 @@ func asking(t *testing.T) (*world, *desired.State) {
 		"lib/modules/6.1.0/modules.builtin":                         "kernel/fs/ext4/ext4.ko\n",
 		"usr/share/zoneinfo/Europe/Berlin":                          "TZif",
 		"etc/default/locale":                                        "LANG=\"de_DE.UTF-8\"\n",
-		"usr/lib/locale/locale-archive":                             "\x00de_DE.utf8\x00",
+		"usr/lib/locale/de_DE.utf8/LC_CTYPE":                        "",
 		"proc/swaps":                                                "Filename Type Size Used Priority\n/swapfile file 524284 0 -2\n",
 		"proc/self/mountinfo":                                       "22 1 8:1 / / rw - ext4 /dev/vda1 rw\n30 22 8:16 / /data rw,relatime shared:1 - ext4 /dev/vdb rw\n",
 		"etc/fstab":                                                 "UUID=1234-abcd /data ext4 defaults,nofail 0 2\n",
@@ -127,12 +127,22 @@ func TestAskedFaults(t *testing.T) {
 			w.write(t, "var/lib/dpkg/status", "Package: telnet\nStatus: install ok installed\nVersion: 1\n")
 			s.Pool.Packages = s.Pool.Packages[1:2]
 		}, "packages", no, "telnet 1 is installed"},
-		{"from elsewhere", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "var/lib/apt/lists/repo.example_deb_dists_stable_main_binary-amd64_Packages", "Package: tree\nVersion: 2.0\n\nPackage: other\nVersion: 2.1-1\n")
-		}, "packages", no, "tree 2.1-1 is not from repository own"},
-		{"from the repository", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "var/lib/apt/lists/repo.example_deb_dists_stable_main_binary-amd64_Packages", "Package: tree\nVersion: 2.0\n\nPackage: tree\nArchitecture: amd64\nVersion: 2.1-1\n")
+		{"a version that its repository has dropped", func(t *testing.T, w *world, _ *desired.State) {
+			w.write(t, "var/lib/apt/lists/repo.example_deb_dists_stable_main_binary-amd64_Packages", "Package: tree\nVersion: 2.2\n")
 		}, "packages", yes, ""},
+		{"unreadable accounts", func(t *testing.T, w *world, _ *desired.State) {
+			if err := os.Remove(filepath.Join(w.root, "etc/group")); err != nil {
+				t.Fatal(err)
+			}
+		}, "users", maybe, "cannot look"},
+		{"sshd's settings fail", func(_ *testing.T, w *world, _ *desired.State) {
+			w.run.Outcomes = append(w.run.Outcomes, converge.Outcome{Resource: "sshd/config", Err: errors.New("undone")})
+		}, "ssh", no, "undone"},
+		{"the time daemon waits for a turn", func(_ *testing.T, w *world, _ *desired.State) {
+			w.run.Outcomes = append(w.run.Outcomes, converge.Outcome{Resource: "ntp/clock", Err: converge.ErrTurn})
+		}, "clock", yes, ""},
+		{"files set aside", empty("opt/app.added-ABCDEFGH/db"), "downloads", yes, "set aside in: /opt/app.added-ABCDEFGH"},
+		{"key gone", empty("home/ada/.ssh/authorized_keys"), "users", no, "account ada lacks a listed key"},
 		{"a source that apt cannot read", func(t *testing.T, w *world, _ *desired.State) {
 			w.write(t, "var/lib/provisionr-agent/apt-answer", "cannot fetch the package lists: http://deb.example/debian is not signed")
 		}, "repositories", no, "http://deb.example/debian is not signed"},
@@ -157,7 +167,12 @@ func TestAskedFaults(t *testing.T) {
 			s.Pool.Files = append(s.Pool.Files, &agentv1.File{Path: "/etc/tool/conf/tool.cfg", Source: &agentv1.File_Content{Content: []byte("a\n")}})
 		}, "files", yes, ""},
 		{"file back", empty("etc/none"), "files", no, "/etc/none is there"},
-		{"another key", func(t *testing.T, w *world, _ *desired.State) {
+		{"another key in an account that the manifest created", func(t *testing.T, w *world, _ *desired.State) {
+			w.write(t, "var/lib/provisionr-agent/accounts.json", `{"ada": {"uid": 1100, "made": true}}`)
+			w.write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
+		}, "users", no, "account ada has other keys"},
+		{"another key despite exclusiveKeys", func(t *testing.T, w *world, s *desired.State) {
+			s.Pool.Users[0].ExclusiveKeys = new(true)
 			w.write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
 		}, "users", no, "account ada has other keys"},
 		{"not in its group", func(t *testing.T, w *world, _ *desired.State) { w.write(t, "etc/group", "crew:x:2000:\n") }, "users", no, "account ada is not in group crew"},
@@ -179,7 +194,11 @@ func TestAskedFaults(t *testing.T) {
 		{"unwanted module", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Modules[2].Name = "veth" }, "modules", no, "veth is loaded"},
 		{"zone", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Timezone = "UTC" }, "timezone", no, "Europe/Berlin"},
 		{"locale", empty("etc/default/locale"), "locale", no, "none"},
-		{"locale not made", empty("usr/lib/locale/locale-archive"), "locale", no, "not generated"},
+		{"locale not made", func(t *testing.T, w *world, _ *desired.State) {
+			if err := os.RemoveAll(filepath.Join(w.root, "usr/lib/locale")); err != nil {
+				t.Fatal(err)
+			}
+		}, "locale", no, "not generated"},
 		{"swap off", func(t *testing.T, w *world, _ *desired.State) {
 			w.write(t, "proc/swaps", "Filename Type Size Used Priority\n")
 		}, "swap", no, "no swap"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	localeresource "github.com/provisionr/provisionr/agent/resource/locale"
 	sysctlresource "github.com/provisionr/provisionr/agent/resource/sysctl"
 )
 
@@ -28,7 +29,8 @@ func (p *Prover) sysctl(s *desired.State) verdict {
 			return sharedKernel(expected)
 		}
 		paths, err := p.glob("proc/sys/" + name)
-		if err != nil || len(paths) == 0 {
+		// A pattern may be meant for interfaces that do not exist yet.
+		if err != nil || len(paths) == 0 && !strings.ContainsAny(name, "*?[") {
 			wrong = append(wrong, key+" is not a parameter of this kernel")
 			continue
 		}
@@ -83,35 +85,41 @@ func (p *Prover) modules(s *desired.State) verdict {
 	if err != nil {
 		return unprovable(expected, "the kernel does not list its modules", "use a kernel with modules")
 	}
-	loaded := make(map[string]bool)
+	// removable has the loaded modules, and says of each whether nothing uses it (proc_modules(5)).
+	removable := make(map[string]bool)
 	for line := range strings.Lines(string(content)) {
-		name, _, _ := strings.Cut(line, " ")
-		loaded[canonical(name)] = true
+		if f := strings.Fields(line); len(f) >= 4 {
+			removable[canonical(f[0])] = f[2] == "0" && f[3] == "-"
+		}
 	}
 	release, _ := p.host.ReadFile("/proc/sys/kernel/osrelease")
-	// Built-in modules are not in /proc/modules. If this file is missing, none counts as built in.
+	// Built-in modules are not in /proc/modules. Some images lack this file, but /sys/module shows many of them too.
 	builtin, _ := p.host.ReadFile(path.Join("/lib/modules", string(bytes.TrimSpace(release)), "modules.builtin"))
 	for line := range strings.Lines(string(builtin)) {
 		name, _, _ := strings.Cut(path.Base(strings.TrimSpace(line)), ".")
-		loaded[canonical(name)] = true
+		removable[canonical(name)] = false
 	}
-	var wrong []string
+	var wrong, stay []string
 	for _, m := range s.Pool.GetModules() {
-		switch is := loaded[canonical(m.Name)]; {
-		case m.Absent && is:
+		idle, loaded := removable[canonical(m.Name)]
+		shown, _ := p.glob("sys/module/" + canonical(m.Name))
+		switch loaded = loaded || len(shown) > 0; {
+		case m.Absent && idle:
 			wrong = append(wrong, m.Name+" is loaded")
-		case !m.Absent && !is:
+		case m.Absent && loaded:
+			stay = append(stay, m.Name)
+		case !m.Absent && !loaded:
 			wrong = append(wrong, m.Name+" is not loaded")
 		}
 	}
-	return mismatch(expected, wrong, repairs)
+	return mismatch(expected, wrong, repairs).noting("still loaded, because in use or built in", stay)
 }
 
 // timezone reads the zone of /etc/localtime (localtime(5)).
 func (p *Prover) timezone(zone string) verdict {
 	root, err := p.host.Open()
 	if err != nil {
-		return nothing
+		return blind(zone, err)
 	}
 	defer root.Close()
 	target, err := root.Readlink("etc/localtime")
@@ -148,18 +156,10 @@ func (p *Prover) locale(want string) verdict {
 	if found != want {
 		return failed(want, cmp.Or(found, "none"), repairs)
 	}
-	language, charset, _ := strings.Cut(want, ".")
-	normal := language + "." + strings.ReplaceAll(strings.ToLower(charset), "-", "")
-	if language == "C" || language == "POSIX" {
-		return proven(want, want)
-	}
-	for _, name := range []string{want, normal} {
-		if made, err := p.glob(path.Join("usr/lib/locale", name)); err == nil && len(made) > 0 {
-			return proven(want, want)
-		}
-	}
-	archive, err := p.host.ReadFile("/usr/lib/locale/locale-archive")
-	if err != nil || !bytes.Contains(archive, []byte("\x00"+normal+"\x00")) {
+	switch generated, err := localeresource.Generated(p.host, want); {
+	case err != nil:
+		return blind(want, err)
+	case !generated:
 		return failed(want, "the locale is set but was not generated", repairs)
 	}
 	return proven(want, want)

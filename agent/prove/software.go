@@ -2,16 +2,15 @@ package prove
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
-	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource/download"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -30,16 +29,19 @@ type dpkgEntry struct {
 	installed, held bool
 }
 
-// packages checks presence, version and hold in dpkg's database, and the origin in the repository's signed indices. On systems without
-// dpkg, the resource's check decides.
+// packages checks presence, version and hold in dpkg's database. On systems without dpkg, the resource's check decides. So it does
+// for the origin, which it records at installation: a repository may since have dropped the installed version.
 func (p *Prover) packages(s *desired.State) verdict {
 	wanted := s.Pool.GetPackages()
 	content, err := p.host.ReadFile(dpkgStatus)
-	if err != nil || len(wanted) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || len(wanted) == 0 {
 		return nothing
 	}
+	const expected = "packages as desired"
+	if err != nil {
+		return blind(expected, err)
+	}
 	found, provided := stanzas(content)
-	expected := "packages as desired"
 	var wrong []string
 	for _, w := range wanted {
 		got := found[w.Name]
@@ -53,10 +55,6 @@ func (p *Prover) packages(s *desired.State) verdict {
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", w.Name, got.version, w.Version))
 		case w.Hold && !got.held:
 			wrong = append(wrong, w.Name+" is not held back")
-		case w.Repository != "":
-			if from, known := p.isFrom(s, w, got.version); known && !from {
-				wrong = append(wrong, fmt.Sprintf("%s %s is not from repository %s", w.Name, got.version, w.Repository))
-			}
 		}
 	}
 	return mismatch(expected, wrong, repairs)
@@ -100,30 +98,8 @@ func stanzas(content []byte) (map[string]dpkgEntry, map[string]bool) {
 	return found, provided
 }
 
-// isFrom looks for a version in the verified indices of a repository. known is false if they are missing or compressed.
-func (p *Prover) isFrom(s *desired.State, w *agentv1.Package, version string) (from, known bool) {
-	at := slices.IndexFunc(s.Pool.GetRepositories(), func(r *agentv1.Repository) bool { return r.Name == w.Repository })
-	if at < 0 {
-		return false, false
-	}
-	for _, name := range p.lists(s.Pool.Repositories[at], "_Packages") {
-		index, err := p.host.ReadFile(path.Join(aptLists, name))
-		if err != nil {
-			continue
-		}
-		known = true
-		for stanza := range bytes.SplitSeq(index, []byte("\n\n")) {
-			stanza = append([]byte("\n"), append(bytes.TrimSpace(stanza), '\n')...)
-			if bytes.Contains(stanza, []byte("\nPackage: "+w.Name+"\n")) && bytes.Contains(stanza, []byte("\nVersion: "+version+"\n")) {
-				return true, true
-			}
-		}
-	}
-	return false, known
-}
-
-// lists returns a repository's files in apt's lists directory. Their names start with the URI, without scheme and user.
-func (p *Prover) lists(r *agentv1.Repository, endings ...string) []string {
+// lists returns a repository's release files in apt's lists directory. Their names start with the URI, without scheme and user.
+func (p *Prover) lists(r *agentv1.Repository) []string {
 	root, err := p.host.Open()
 	if err != nil {
 		return nil
@@ -142,7 +118,7 @@ func (p *Prover) lists(r *agentv1.Repository, endings ...string) []string {
 		}
 		prefix := listName.Replace(place) + "_"
 		for _, e := range entries {
-			if strings.HasPrefix(e.Name(), prefix) && slices.ContainsFunc(endings, func(ending string) bool { return strings.HasSuffix(e.Name(), ending) }) {
+			if strings.HasPrefix(e.Name(), prefix) && strings.HasSuffix(e.Name(), "Release") {
 				names = append(names, e.Name())
 			}
 		}
@@ -157,7 +133,7 @@ var listName = strings.NewReplacer("/", "_", "_", "%5f", "~", "%7e")
 // shows that their signatures were valid.
 func (p *Prover) repositories(wanted []*agentv1.Repository) verdict {
 	const expected = "apt reads every source"
-	if _, err := p.host.ReadFile(dpkgStatus); err != nil {
+	if _, err := p.host.ReadFile(dpkgStatus); errors.Is(err, fs.ErrNotExist) {
 		return nothing
 	}
 	answer, err := p.host.ReadFile(aptAnswer)
@@ -169,7 +145,7 @@ func (p *Prover) repositories(wanted []*agentv1.Repository) verdict {
 	}
 	var wrong []string
 	for _, r := range wanted {
-		kept := p.lists(r, "Release")
+		kept := p.lists(r)
 		for _, suite := range r.Suites {
 			place := suite
 			if !strings.HasSuffix(suite, "/") {
@@ -183,16 +159,21 @@ func (p *Prover) repositories(wanted []*agentv1.Repository) verdict {
 	return mismatch(expected, wrong, repairs)
 }
 
-// downloads hashes what was fetched.
+// downloads hashes what was fetched, and names the directories in which repairs have kept files.
 func (p *Prover) downloads(wanted []*agentv1.Download) verdict {
+	const expected = "downloads as desired"
 	root, err := p.host.Open()
 	if err != nil {
-		return nothing
+		return blind(expected, err)
 	}
 	defer root.Close()
-	var wrong []string
+	var wrong, aside []string
 	for _, d := range wanted {
 		place := p.host.Resolve(d.Path) // A parent directory may be a package's symbolic link.
+		kept, _ := fs.Glob(root.FS(), strings.TrimPrefix(place, "/")+download.AddedSuffix+"*")
+		for _, dir := range kept {
+			aside = append(aside, "/"+dir)
+		}
 		info, err := root.Lstat(strings.TrimPrefix(place, "/"))
 		switch {
 		case err != nil:
@@ -210,7 +191,7 @@ func (p *Prover) downloads(wanted []*agentv1.Download) verdict {
 			}
 		}
 	}
-	return mismatch("downloads as desired", wrong, repairs)
+	return mismatch(expected, wrong, repairs).noting("files were set aside in", aside)
 }
 
 // files compares literal content and link targets, and only the file type of everything else. It does not read secrets.
@@ -218,30 +199,30 @@ func (p *Prover) files(s *desired.State) verdict {
 	if len(s.Pool.GetFiles()) == 0 {
 		return nothing
 	}
+	const expected = "files as desired"
 	root, err := p.host.Open()
 	if err != nil {
-		return nothing
+		return blind(expected, err)
 	}
 	defer root.Close()
 	var wrong []string
 	for _, f := range s.Pool.GetFiles() {
 		place := p.host.Resolve(f.Path)
 		info, err := root.Lstat(strings.TrimPrefix(place, "/"))
-		if f.GetAbsent() {
-			if err == nil {
-				wrong = append(wrong, f.Path+" is there")
-			}
+		missing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+		switch {
+		case missing && f.GetAbsent():
 			continue
-		}
-		if err != nil {
-			problem := f.Path + " cannot be inspected"
-			if errors.Is(err, fs.ErrNotExist) {
-				problem = f.Path + " is missing"
-			}
-			wrong = append(wrong, problem)
+		case missing:
+			wrong = append(wrong, f.Path+" is missing")
+			continue
+		case err != nil:
+			wrong = append(wrong, f.Path+" cannot be inspected")
 			continue
 		}
 		switch source := f.Source.(type) {
+		case *agentv1.File_Absent:
+			wrong = append(wrong, f.Path+" is there")
 		case *agentv1.File_Link:
 			if target, err := root.Readlink(strings.TrimPrefix(place, "/")); err != nil || target != source.Link {
 				wrong = append(wrong, fmt.Sprintf("%s is not a link to %s", f.Path, source.Link))
@@ -260,81 +241,5 @@ func (p *Prover) files(s *desired.State) verdict {
 			}
 		}
 	}
-	return mismatch("files as desired", wrong, repairs)
-}
-
-// users checks /etc/passwd, /etc/group and each account's authorized keys.
-func (p *Prover) users(s *desired.State) verdict {
-	if len(s.Pool.GetUsers())+len(s.Pool.GetGroups()) == 0 {
-		return nothing
-	}
-	accounts, err := p.database("/etc/passwd")
-	groups, err2 := p.database("/etc/group")
-	if err != nil || err2 != nil {
-		return nothing
-	}
-	var wrong []string
-	for _, u := range s.Pool.GetUsers() {
-		account, exists := accounts[u.Name]
-		switch {
-		case u.Absent && exists:
-			wrong = append(wrong, "account "+u.Name+" is there")
-		case u.Absent:
-		case !exists || len(account) < 7:
-			wrong = append(wrong, "account "+u.Name+" is missing")
-		case u.Uid != 0 && account[2] != fmt.Sprint(u.Uid):
-			wrong = append(wrong, fmt.Sprintf("account %s has uid %s, not %d", u.Name, account[2], u.Uid))
-		case u.Shell != "" && account[6] != u.Shell:
-			wrong = append(wrong, fmt.Sprintf("account %s has shell %s, not %s", u.Name, account[6], u.Shell))
-		default:
-			content, _ := p.host.ReadFile(path.Join(account[5], ".ssh/authorized_keys")) // without keys there is no file
-			if !maps.Equal(keySet(strings.Split(string(content), "\n")), keySet(u.SshKeys)) {
-				wrong = append(wrong, "account "+u.Name+" has other keys")
-			}
-			for _, g := range u.Groups {
-				if line := groups[g]; len(line) < 4 || !slices.Contains(strings.Split(line[3], ","), u.Name) && line[2] != account[3] {
-					wrong = append(wrong, fmt.Sprintf("account %s is not in group %s", u.Name, g))
-				}
-			}
-		}
-	}
-	for _, g := range s.Pool.GetGroups() {
-		line, exists := groups[g.Name]
-		switch {
-		case g.Absent && exists:
-			wrong = append(wrong, "group "+g.Name+" is there")
-		case g.Absent:
-		case !exists || len(line) < 3:
-			wrong = append(wrong, "group "+g.Name+" is missing")
-		case g.Gid != 0 && line[2] != fmt.Sprint(g.Gid):
-			wrong = append(wrong, fmt.Sprintf("group %s has gid %s, not %d", g.Name, line[2], g.Gid))
-		}
-	}
-	return mismatch("users as desired", wrong, repairs)
-}
-
-// database reads passwd(5) or group(5): the fields of each line by name.
-func (p *Prover) database(name string) (map[string][]string, error) {
-	content, err := p.host.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	lines := make(map[string][]string)
-	for line := range strings.Lines(string(content)) {
-		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) > 2 {
-			lines[fields[0]] = fields
-		}
-	}
-	return lines, nil
-}
-
-// keySet returns the trimmed lines of authorized_keys(5), without comments and blank lines.
-func keySet(lines []string) map[string]bool {
-	set := make(map[string]bool)
-	for _, line := range lines {
-		if line = strings.TrimSpace(line); cmp.Or(line, "#")[0] != '#' {
-			set[line] = true
-		}
-	}
-	return set
+	return mismatch(expected, wrong, repairs)
 }

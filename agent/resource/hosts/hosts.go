@@ -158,6 +158,7 @@ func foreign(now, address, fqdn, name string) []string {
 	if !ours {
 		below = now
 	}
+	own := func(n string) bool { return strings.EqualFold(n, fqdn) || strings.EqualFold(n, name) }
 	var keep []string
 	for line := range strings.Lines(below) {
 		line = strings.TrimRight(line, " \t\r\n")
@@ -168,7 +169,7 @@ func foreign(now, address, fqdn, name string) []string {
 			if !ours {
 				continue
 			}
-		case f[0] == "127.0.1.1", f[0] == address, slices.Contains(f[1:], fqdn), slices.Contains(f[1:], name):
+		case f[0] == "127.0.1.1", f[0] == address, slices.ContainsFunc(f[1:], own):
 			continue
 		case !ours && !slices.ContainsFunc(f[1:], func(n string) bool { return !slices.Contains(standard, n) }):
 			continue

@@ -62,8 +62,21 @@ func (r *locale) path() string {
 	return systemdPath
 }
 
-// file returns the desired locale file.
-func (r *locale) file() (conffile.File, error) { return edited(r.host, r.path(), "LANG="+r.name+"\n") }
+// files returns the desired locale files. systemd prefers its own file to Debian's, so a LANG that is already there is replaced too.
+func (r *locale) files() ([]conffile.File, error) {
+	paths := []string{r.path()}
+	other, err := conffile.ReadOptional(r.host, systemdPath, maxGen)
+	if lang, _ := split(other); err == nil && lang != "" && r.path() != systemdPath && !conffile.IsLink(r.host, systemdPath) {
+		paths = append(paths, systemdPath)
+	}
+	files := make([]conffile.File, len(paths))
+	for i, path := range paths {
+		if files[i], err = edited(r.host, path, "LANG="+r.name+"\n"); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
 
 // edited returns the file with its LANG lines replaced. Other settings, such as LC_TIME, are kept.
 func edited(h *host.Host, path, lang string) (conffile.File, error) {
@@ -77,15 +90,19 @@ func edited(h *host.Host, path, lang string) (conffile.File, error) {
 
 // Check implements converge.Resource.
 func (r *locale) Check(context.Context) (converge.Diff, error) {
-	f, err := r.file()
+	files, err := r.files()
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	text, err := conffile.Check(r.host, &f, &conffile.Seen{})
-	if err != nil {
-		return converge.Diff{}, err
+	var text string
+	for i := range files {
+		d, err := conffile.Check(r.host, &files[i], &conffile.Seen{})
+		if err != nil {
+			return converge.Diff{}, err
+		}
+		text = textdiff.Join(text, d)
 	}
-	there, err := r.exists()
+	there, err := Generated(r.host, r.name)
 	if err == nil && !there {
 		text = textdiff.Join(text, "locale "+r.name+" is not generated")
 	}
@@ -94,7 +111,7 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. It generates the locale before selecting it.
 func (r *locale) Apply(ctx context.Context) error {
-	there, err := r.exists()
+	there, err := Generated(r.host, r.name)
 	if err != nil {
 		return err
 	}
@@ -103,14 +120,21 @@ func (r *locale) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := conffile.Remember(r.host, notePath, r.path()); err != nil {
-		return err
-	}
-	f, err := r.file()
+	files, err := r.files()
 	if err != nil {
 		return err
 	}
-	return conffile.Apply(r.host, &f)
+	var paths []string
+	for _, f := range files {
+		paths = append(paths, f.Path)
+	}
+	if err := conffile.Remember(r.host, notePath, paths...); err != nil {
+		return err
+	}
+	for i := range files {
+		err = errors.Join(err, conffile.Apply(r.host, &files[i]))
+	}
+	return err
 }
 
 // normalize normalizes a locale's character set as glibc's _nl_normalize_codeset does: de_DE.UTF-8 becomes de_DE.utf8.
@@ -134,15 +158,16 @@ func normalize(name string) string {
 	return head
 }
 
-func (r *locale) exists() (bool, error) {
-	name := normalize(r.name)
+// Generated reports whether programs can use a locale.
+func Generated(h *host.Host, locale string) (bool, error) {
+	name := normalize(locale)
 	if name == "C" || name == "POSIX" || name == "C.utf8" {
 		return true, nil
 	}
-	if conffile.Exists(r.host, localeDir+"/"+name) || conffile.Exists(r.host, localeDir+"/"+r.name) {
+	if conffile.Exists(h, localeDir+"/"+name) || conffile.Exists(h, localeDir+"/"+locale) {
 		return true, nil
 	}
-	f, err := conffile.Open(r.host, localeDir+"/"+archiveName)
+	f, err := conffile.Open(h, localeDir+"/"+archiveName)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -175,7 +200,7 @@ func (r *locale) generate(ctx context.Context) error {
 	if _, err := command.Run(ctx, r.host, host.Command{Path: "locale-gen", Timeout: genTimeout}); err != nil {
 		return errs.New(errs.Internal, "cannot generate locale %s: %w", r.name, err)
 	}
-	there, err := r.exists()
+	there, err := Generated(r.host, r.name)
 	if err == nil && !there {
 		err = errs.New(errs.Internal, "cannot generate locale %s: locale-gen did not make it", r.name)
 	}

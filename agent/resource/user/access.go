@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // maxKeys bounds an authorized_keys(5) file that also holds unmanaged keys.
@@ -201,4 +202,10 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 		return err
 	}
 	return conffile.Label(a.host, u.Home+"/.ssh", f.Path)
+}
+
+// OnlyListedKeys reports whether the account with this UID and home directory may have no keys other than the manifest's.
+func OnlyListedKeys(h *host.Host, want *agentv1.User, uid int, home string) (bool, error) {
+	known, err := newOrigins(h, nil, nil).of(accounts.User{Name: want.Name, UID: uid})
+	return usable(home) && (&account{want: want}).exclusive(known), err
 }
