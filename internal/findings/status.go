@@ -69,15 +69,6 @@ func Figures(p *provisionrv1.Pool) string {
 	return fmt.Sprintf("%d of %d ready, %d up to date", Ready(p.GetStatus()), p.GetSpec().GetSize(), UpToDate(p.GetStatus()))
 }
 
-// Message is a pool's message or, if it has none, its first warning.
-func Message(p *provisionrv1.Pool) string {
-	s := p.GetStatus()
-	if s.GetMessage() != "" || len(s.GetFailures()) == 0 {
-		return s.GetMessage()
-	}
-	return Headline(s.GetFailures()[0].GetSlot(), s.GetFailures()[0].GetFailure())
-}
-
 // ReadyIn counts the ready machines of a rollout's pool.
 func ReadyIn(r *provisionrv1.RolloutStatus) uint32 {
 	if r.GetOutcome() != nil {

@@ -48,7 +48,7 @@ func poolView() view {
 				state = cell{"deleting", yellow}
 			}
 			return []any{p.GetMetadata().GetName(), dec(findings.Ready(p.GetStatus())), dec(findings.UpToDate(p.GetStatus())), dec(s.GetSize()),
-				state, age(p.GetMetadata().GetCreated()), findings.Message(p),
+				state, age(p.GetMetadata().GetCreated()), p.GetStatus().GetMessage(),
 				orDash(s.GetProvider()), orDash(s.GetZone()), orDash(s.GetNetwork()), dec(p.GetMetadata().GetGeneration())}
 		})}
 }
