@@ -129,29 +129,44 @@ func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Ob
 	return o, nil
 }
 
-func (r *object) apply(ctx context.Context, o *provisionrv1.Object) error {
-	_, err := r.api.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
-	return err
+// apply returns the generation that the object has now, if it is a pool and the servers tell.
+func (r *object) apply(ctx context.Context, o *provisionrv1.Object) (generation uint64, err error) {
+	applied, err := r.api.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+	for _, change := range applied.GetChanges() {
+		generation = max(generation, change.GetGeneration())
+	}
+	return generation, err
 }
 
 func (r *object) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
+	r.create(ctx, req, resp)
+}
+
+func (r *object) create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) (generation uint64) {
 	o, err := r.parse(req.Plan.Raw)
 	if err == nil {
-		err = withImportHint(r.apply(client.IfAbsent(ctx), o), spec.Name(o))
+		generation, err = r.apply(client.IfAbsent(ctx), o)
+		err = withImportHint(err, spec.Name(o))
 	}
 	if !failed(&resp.Diagnostics, "Cannot create the "+r.kind(), err) {
 		resp.State.Raw = req.Plan.Raw
 	}
+	return generation
 }
 
 func (r *object) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
+	r.update(ctx, req, resp)
+}
+
+func (r *object) update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) (generation uint64) {
 	o, err := r.updated(ctx, req.Plan.Raw)
 	if err == nil {
-		err = r.apply(ctx, o)
+		generation, err = r.apply(ctx, o)
 	}
 	if !failed(&resp.Diagnostics, "Cannot update the "+r.kind(), err) {
 		resp.State.Raw = req.Plan.Raw
 	}
+	return generation
 }
 
 func (r *object) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {

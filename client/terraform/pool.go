@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -54,19 +55,23 @@ func (r *poolResource) ValidateConfig(ctx context.Context, req resource.Validate
 }
 
 func (r *poolResource) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
-	if r.object.Create(ctx, req, resp); !resp.Diagnostics.HasError() {
-		r.finish(ctx, &resp.State, &resp.Diagnostics)
+	if generation := r.create(ctx, req, resp); !resp.Diagnostics.HasError() {
+		r.finish(ctx, generation, &resp.State, &resp.Diagnostics)
 	}
 }
 
 func (r *poolResource) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
-	if r.object.Update(ctx, req, resp); !resp.Diagnostics.HasError() {
-		r.finish(ctx, &resp.State, &resp.Diagnostics)
+	if generation := r.update(ctx, req, resp); !resp.Diagnostics.HasError() {
+		r.finish(ctx, generation, &resp.State, &resp.Diagnostics)
 	}
 }
 
-func (r *poolResource) finish(ctx context.Context, state *tfsdk.State, diagnostics *diag.Diagnostics) {
-	failed(diagnostics, "The pool was applied, but is not ready", r.await(ctx, state.Raw, "ready"))
+func (r *poolResource) finish(ctx context.Context, generation uint64, state *tfsdk.State, diagnostics *diag.Diagnostics) {
+	err := r.await(ctx, state.Raw, "ready", func(ctx context.Context, pool *provisionrv1.Pool) (bool, error) {
+		generation = cmp.Or(generation, pool.GetMetadata().GetGeneration())
+		return proven(ctx, r.api.Rollouts, pool, generation)
+	})
+	failed(diagnostics, "The pool was applied, but the change is not proven", err)
 	r.listMachines(ctx, state, diagnostics)
 }
 
@@ -81,13 +86,46 @@ func (r *poolResource) Delete(ctx context.Context, req resource.DeleteRequest, r
 	if r.object.Delete(ctx, req, resp); resp.Diagnostics.HasError() {
 		return
 	}
-	if err := r.await(ctx, req.State.Raw, "gone"); !errs.Is(err, errs.NotFound) {
+	never := func(context.Context, *provisionrv1.Pool) (bool, error) { return false, nil }
+	if err := r.await(ctx, req.State.Raw, "gone", never); !errs.Is(err, errs.NotFound) {
 		failed(&resp.Diagnostics, "The pool is still being deleted", err)
 	}
 }
 
-// await returns when the pool has the state. It fails if the pool is gone, its rollout halts, or the resource's wait is over.
-func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string) error {
+// proven reports whether a generation is proven on a pool. It fails if that generation is halted, rolled back or superseded.
+func proven(ctx context.Context, rollouts provisionrv1.RolloutServiceClient, pool *provisionrv1.Pool, generation uint64) (bool, error) {
+	name, current := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
+	refuse := func(why string, f *provisionrv1.SlotFailure) error {
+		if f.GetFailure() != nil {
+			why = findings.Headline(f.GetSlot(), f.GetFailure()) + "\n\n" + why
+		}
+		return errs.New(errs.Conflict, "%s", why).WithHint("see `provisionr rollout status %s`", name)
+	}
+	if current < generation {
+		return false, nil // The watch is behind.
+	}
+	if current > generation {
+		// Older servers report no outcome. Their pool's current generation has to stand for this one.
+		status, err := rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name, Generation: generation})
+		switch outcome := status.GetOutcome(); {
+		case err != nil:
+			return false, err
+		case findings.Ended(outcome):
+			return false, refuse(findings.Ending(name, outcome), outcome.GetFailure())
+		case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN:
+			return true, nil
+		}
+	}
+	ready, rollout := pool.GetStatus().GetState() == "ready", pool.GetRollout()
+	if !ready && rollout.GetHalted() != "" {
+		failure := &provisionrv1.SlotFailure{Slot: rollout.GetFailed(), Failure: rollout.GetFailure()}
+		return false, refuse("pool "+name+" is not ready: "+pool.GetStatus().GetMessage(), failure)
+	}
+	return ready, nil
+}
+
+// await returns when done accepts the pool. It fails if done does, the pool is gone, or the resource's wait is over.
+func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string, done func(context.Context, *provisionrv1.Pool) (bool, error)) error {
 	wait, err := waitOf(v)
 	if err != nil || wait == 0 {
 		return err
@@ -108,11 +146,8 @@ func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string)
 		if pool == nil {
 			return errs.New(errs.NotFound, "pool %s has been deleted", nameOf(v))
 		}
-		if pool.GetStatus().GetState() == state {
-			return nil
-		}
-		if pool.GetRollout().GetHalted() != "" && pool.GetMetadata().GetDeleted() == nil {
-			break
+		if ok, err := done(ctx, pool); ok || err != nil {
+			return err
 		}
 	}
 	return errs.New(errs.Conflict, "pool %s is not %s: %s", nameOf(v), state, cmp.Or(pool.GetStatus().GetMessage(), "the wait is over")).
