@@ -33,7 +33,7 @@ func (p *Prover) commonProofs(whole context.Context, s *desired.State, run outco
 		{"firewall", func(ctx context.Context) verdict { return p.firewall(ctx, s, run) }},
 		{"services", func(ctx context.Context) verdict { return p.services(ctx, s, run) }},
 		{"ssh", func(context.Context) verdict {
-			answers := both(p.ssh(whole, m.GetAddress()), p.certified(s))
+			answers := both(p.ssh(whole, s), p.certified(s))
 			return unlessFailing(run, "ssh", unlessFailing(run, "sshd", answers))
 		}},
 	}

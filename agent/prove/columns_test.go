@@ -142,6 +142,13 @@ func TestAskedFaults(t *testing.T) {
 			w.run.Outcomes = append(w.run.Outcomes, converge.Outcome{Resource: "ntp/clock", Err: converge.ErrTurn})
 		}, "clock", yes, ""},
 		{"files set aside", empty("opt/app.added-ABCDEFGH/db"), "downloads", yes, "set aside in: /opt/app.added-ABCDEFGH"},
+		{"sshd on the image's own port", func(t *testing.T, w *world, _ *desired.State) {
+			w.write(t, "etc/ssh/sshd_config", "#Port 22\nPort 2222\n")
+			w.ports["10.0.0.1:2222"], w.ports["10.0.0.1:22"] = w.ports["10.0.0.1:22"], port{}
+		}, "ssh", yes, ""},
+		{"sshd not on the manifest's port", func(_ *testing.T, w *world, s *desired.State) {
+			s.Pool.Ssh, w.ports["10.0.0.1:2222"] = &agentv1.Ssh{Settings: map[string]string{"port": "2222"}}, port{}
+		}, "ssh", no, "not sshd"},
 		{"key gone", empty("home/ada/.ssh/authorized_keys"), "users", no, "account ada lacks a listed key"},
 		{"a source that apt cannot read", func(t *testing.T, w *world, _ *desired.State) {
 			w.write(t, "var/lib/provisionr-agent/apt-answer", "cannot fetch the package lists: http://deb.example/debian is not signed")

@@ -406,7 +406,7 @@ func TestSSHBanner(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()
-		if w.ssh(ctx, "10.0.0.1"); time.Since(began) != time.Second {
+		if w.ssh(ctx, state()); time.Since(began) != time.Second {
 			t.Errorf("it waited %s although it was to end after a second", time.Since(began))
 		}
 	})
@@ -423,7 +423,7 @@ func TestSSHReloads(t *testing.T) {
 			}
 			return w.connectTo(ctx, network, address)
 		}
-		if v := w.ssh(t.Context(), "10.0.0.1"); v.state != yes {
+		if v := w.ssh(t.Context(), state()); v.state != yes {
 			t.Errorf("found %s", v.found)
 		}
 	})

@@ -71,19 +71,41 @@ func (p *Prover) connect(ctx context.Context, address string, port uint32, patie
 // reloading is the longest time that sshd's port is closed while it re-executes for a reload.
 const reloading = 2 * time.Second
 
+// sshdPort returns the port of the manifest's settings, or else the first one in the machine's own configuration, which is preserved.
+func (p *Prover) sshdPort(s *desired.State) uint32 {
+	var config string
+	for keyword, value := range s.Pool.GetSsh().GetSettings() {
+		config += keyword + " " + value + "\n"
+	}
+	dropIns, _ := p.glob("etc/ssh/sshd_config.d/*.conf")
+	for _, name := range append(dropIns, "etc/ssh/sshd_config") {
+		content, _ := p.host.ReadFile("/" + name) // Without a file, sshd uses the default too.
+		config += string(content) + "\n"
+	}
+	for line := range strings.Lines(config) {
+		if f := strings.Fields(line); len(f) > 1 && strings.EqualFold(f[0], "Port") {
+			if port, err := strconv.ParseUint(f[1], 10, 16); err == nil {
+				return uint32(port)
+			}
+		}
+	}
+	return sshPort
+}
+
 // ssh proves that sshd answers on the machine's own address.
-func (p *Prover) ssh(ctx context.Context, address string) verdict {
-	expected := fmt.Sprintf("sshd answers on %s:%d", address, sshPort)
+func (p *Prover) ssh(ctx context.Context, s *desired.State) verdict {
+	address, port := s.Machine.GetAddress(), p.sshdPort(s)
+	expected := fmt.Sprintf("sshd answers on %s:%d", address, port)
 	const remedy = "see systemctl status ssh on the machine"
 	began := time.Now()
-	r, line := p.connect(ctx, address, sshPort, bannerTimeout)
+	r, line := p.connect(ctx, address, port, bannerTimeout)
 	for r == refused && time.Since(began) < reloading {
 		select {
 		case <-ctx.Done():
 			return failed(expected, "nothing listens", remedy)
 		case <-time.After(reloading / 10):
 		}
-		r, line = p.connect(ctx, address, sshPort, bannerTimeout)
+		r, line = p.connect(ctx, address, port, bannerTimeout)
 	}
 	switch {
 	case r == connected && strings.HasPrefix(line, "SSH-2.0-"):
