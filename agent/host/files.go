@@ -129,6 +129,10 @@ func (h Host) Lock(name string) (release func(), err error) {
 // WriteFile is Host.WriteFile below an open root, with a name relative to it.
 func WriteFile(root *os.Root, name string, data []byte, a Attributes) (err error) {
 	defer func() {
+		// Without the random name of the temporary file, a failure that repeats reads the same.
+		if errno, ok := errors.AsType[syscall.Errno](err); ok {
+			err = errno
+		}
 		if err != nil {
 			err = fmt.Errorf("cannot write %s: %w", name, err)
 		}

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -220,6 +221,9 @@ func (d *download) Apply(ctx context.Context) error {
 		}
 	} else if err = d.installFile(dir, base, part, own); err == nil {
 		entries, err = listWithSums(dir, base, nil)
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		err = syscall.ENOSPC // The path would be a temporary one, different at each retry.
 	}
 	if err != nil {
 		return fmt.Errorf("cannot make %s: %w", d.want.Path, err)

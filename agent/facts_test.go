@@ -1,0 +1,24 @@
+package agent
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/link"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestSmallMovesOfADiskAddUpToAReport(t *testing.T) {
+	r := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 })
+	r.status.DesiredHash = []byte("one")
+	var got []uint64
+	r.send = func(report *agentv1.Report) { got = append(got, report.Facts.Filesystems[0].AvailableBytes>>20) }
+	for _, mib := range []uint64{1000, 960, 920, 880, 840} {
+		root := &agentv1.FilesystemUsage{Path: "/", SizeBytes: 100 << 30, AvailableBytes: mib << 20}
+		r.setFacts(&agentv1.Facts{Filesystems: []*agentv1.FilesystemUsage{root}}, false)
+	}
+	if want := []uint64{1000, 880}; !slices.Equal(got, want) {
+		t.Errorf("got reports of %v MiB, want %v", got, want)
+	}
+}
