@@ -25,6 +25,7 @@ import (
 	"github.com/provisionr/provisionr/agent/secrets"
 	"github.com/provisionr/provisionr/agent/task"
 	"github.com/provisionr/provisionr/agent/upgrade"
+	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/agent/watch"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -120,8 +121,10 @@ type Agent struct {
 	watcher  Watcher           // may be nil
 	outbox   *link.Outbox
 	tasks    *task.Tasks
+	vitals   *vitals.Monitor
 
 	settling  settling
+	watched   watched
 	resources resourceLog
 
 	state   atomic.Pointer[desired.State]
@@ -146,6 +149,7 @@ func New(c Config) (*Agent, error) {
 	}
 	a := &Agent{config: c, ending: make(chan struct{}), linked: make(chan struct{}, 1), outbox: link.NewOutbox()}
 	a.tasks = task.New(c.Host, c.Parts.Commands, c.Logger)
+	a.vitals = vitals.New(c.Host, a.unitChanged)
 	boot, err := bootID(*c.Host)
 	if err != nil {
 		return nil, err
@@ -203,7 +207,7 @@ func (a *Agent) wire(boot string) (err error) {
 		return err
 	}
 	if c.Parts.Watcher != nil {
-		a.watcher, err = c.Parts.Watcher(a.runner.Touch, a.runner.Missed)
+		a.watcher, err = c.Parts.Watcher(a.touch, a.missed)
 		a.status.sources = a.watcher.Status
 	}
 	return err
@@ -292,6 +296,7 @@ func (a *Agent) setDesired(s *desired.State) {
 		return
 	}
 	s.Secrets, s.Programs, s.HostCertifier, s.Initializations = a.secrets.For(s), a.programs.For(s), a.link, a.link
+	s.Vitals = a.vitals
 	a.state.Store(s)
 	if a.config.Parts.Stub != nil {
 		if err := a.config.Parts.Stub.Set(s); err != nil {
@@ -316,10 +321,9 @@ func (a *Agent) setDesired(s *desired.State) {
 func (a *Agent) setPlan(s *desired.State) (err error) {
 	defer recoverAsError(&err)
 	resources := a.config.Parts.Resources(s, a.config.Host)
-	if a.watcher != nil {
-		// Watch before the first check, so that no change is missed.
-		a.watcher.Set(converge.Triggers(resources))
-	}
+	// Watch before the first check, so that no change is missed.
+	a.watchResources(converge.Triggers(resources))
+	a.vitals.Set(s.Machine.GetName(), s.Pool.GetServices())
 	return a.runner.Set(converge.Plan{Resources: resources, Epoch: s, Audit: s.Pool.GetAudit(), Wait: s.Wait})
 }
 

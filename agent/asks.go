@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -101,7 +102,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	}
 }
 
-// probe connects to a peer's ports and reads their greetings.
+// probe connects to a peer's ports and, unless told not to, reads their greetings.
 func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	name := a.identity.MachineID()
 	if s := a.state.Load(); s != nil {
@@ -112,7 +113,7 @@ func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	var all sync.WaitGroup
 	for i, port := range ports {
 		all.Go(func() {
-			reached[i] = reach(ctx, p.Address, port)
+			reached[i] = reach(ctx, p.Address, port, p.ConnectOnly)
 			reached[i].Observer = name
 		})
 	}
@@ -120,18 +121,21 @@ func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	return reached
 }
 
-func reach(ctx context.Context, address string, port uint32) *agentv1.Reach {
+func reach(ctx context.Context, address string, port uint32, connectOnly bool) *agentv1.Reach {
 	r := &agentv1.Reach{Port: port}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address, strconv.FormatUint(uint64(port), 10)))
 	if err != nil {
-		r.Error = clip(err.Error())
+		r.Error, r.Refused = clip(err.Error()), errors.Is(err, syscall.ECONNREFUSED)
 		return r
 	}
 	defer conn.Close()
 	if local, ok := conn.LocalAddr().(*net.TCPAddr); ok {
 		r.Address = local.IP.String()
+	}
+	if connectOnly {
+		return r
 	}
 	deadline, _ := ctx.Deadline()
 	err = conn.SetReadDeadline(deadline)
@@ -172,6 +176,7 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 	}
 	// A preview stores no secrets and downloads no programs.
 	s.Secrets, s.Programs, s.HostCertifier = a.secrets.Look(s), programs.New(a.config.Host, nil).For(s), a.link
+	s.Vitals = a.vitals
 	run, err := a.check(ctx, s)
 	if err != nil {
 		return nil, err

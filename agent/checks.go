@@ -58,9 +58,9 @@ func proofOf(s *desired.State, c *agentv1.Check, o *agentv1.CheckOutcome) *agent
 	}
 	switch ofPool := c.GetOn() == "any" || c.GetOn() == "one"; {
 	case ofPool && o.GetHolds():
-		proof.Found = "yes: " + expected
+		proof.Holds, proof.Found = new(true), "yes: "+expected
 	case ofPool:
-		proof.Found = "no: " + o.GetFound()
+		proof.Holds, proof.Found = new(false), "no: "+o.GetFound()
 	case !o.GetHolds():
 		proof.State, proof.Found, proof.Remedy = agentv1.ProofState_PROOF_STATE_FAILED, o.GetFound(), remedy
 	}

@@ -117,12 +117,20 @@ func (p *proofs) publish(part *set, is set, all bool) bool {
 	*part = is
 	if p.proven.proofs != nil {
 		var hash []byte
-		if s := p.state.Load(); p.proven.at == p.checked.at || len(s.Pool.GetChecks()) == 0 {
+		together := p.proven.at == p.checked.at || len(p.state.Load().Pool.GetChecks()) == 0
+		if undisturbed := p.proven.at.shakes == p.settled().shakes; together && undisturbed {
 			hash = []byte(p.proven.at.hash)
 		}
 		p.done(slices.Concat(p.proven.proofs, p.checked.proofs), all, hash)
 	}
 	return !slices.ContainsFunc(is.proofs, func(one *agentv1.Proof) bool { return one.State != agentv1.ProofState_PROOF_STATE_PROVEN })
+}
+
+// between calls f while no set is being published.
+func (p *proofs) between(f func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f()
 }
 
 // run proves until ctx ends.

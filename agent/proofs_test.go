@@ -87,3 +87,35 @@ func TestTurnDuringProofsIsNoFailure(t *testing.T) {
 		t.Errorf("a file that only waited for its turn fails its proof: %v", p.proven.proofs)
 	}
 }
+
+// shaking is a machine on which a service crashes and recovers during the proofs.
+type shaking struct{ *settling }
+
+func (shaking) Peers(context.Context, *desired.State) []*agentv1.Proof { return nil }
+
+func (s shaking) Own(context.Context, *desired.State) []*agentv1.Proof {
+	s.shake(true)
+	s.shake(false)
+	return []*agentv1.Proof{{Assumption: "services"}}
+}
+
+func TestProofsThatACrashOvertookAreNotSettled(t *testing.T) {
+	s := &settling{state: []byte("h")}
+	p := newProofs(shaking{s}, &atomic.Pointer[desired.State]{}, s.now)
+	p.last = func() *converge.Run { return nil }
+	p.done = func(_ []*agentv1.Proof, _ bool, hash []byte) {
+		if len(hash) > 0 {
+			t.Errorf("got hash %q, want none", hash)
+		}
+	}
+	p.state.Store(&desired.State{Hash: []byte("h")})
+	p.prove(t.Context(), false)
+}
+
+func TestFailureIsNeverExcused(t *testing.T) {
+	p := &agentv1.Proof{Assumption: "services", State: agentv1.ProofState_PROOF_STATE_FAILED, Failure: &agentv1.Failure{}}
+	excuseDeferred([]*agentv1.Proof{p}, &converge.Run{Outcomes: []converge.Outcome{{Resource: "service/a", Err: converge.ErrTurn}}})
+	if p.State != agentv1.ProofState_PROOF_STATE_FAILED {
+		t.Errorf("got %v, want it failed", p)
+	}
+}

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -62,7 +61,9 @@ func (r *reporter) applying(resource string) {
 			return // the Apply finished as the timer fired
 		}
 		next := proto.CloneOf(r.status)
-		next.Converged, next.Failed, next.Message = false, false, "changing "+resource
+		if retry := next.Failure.GetSubject() == resource; !retry {
+			next.Converged, next.Failed, next.Message = false, false, "changing "+resource
+		}
 		r.put(next, nil, nil)
 	})
 	r.busy = own
@@ -87,10 +88,15 @@ func (r *reporter) done(report converge.Report) {
 	if startsServices(report) {
 		next.ProvenHash = []byte{} // until they have run for a while
 	}
+	started := slices.ContainsFunc(report.Run.Outcomes, func(o converge.Outcome) bool { return changedService(o) && !o.Drift })
+	next.StartedServices = started || r.status.StartedServices && bytes.Equal(next.DesiredHash, r.status.DesiredHash)
+	next.Failure = firstFailure(report.Run)
 	skew := r.skew()
 	next.Interrupts = interrupted(report.Run)
-	if err := report.Run.Failed(); err != nil {
-		next.Converged, next.Failed, next.Message = false, !errors.Is(err, converge.ErrAudit) && !errors.Is(err, converge.ErrPending), clip(err.Error())
+	if next.Failure != nil {
+		next.Converged, next.Failed, next.Message = false, true, clip(next.Failure.Cause+" ("+next.Failure.Subject+")")
+	} else if err := report.Run.Failed(); err != nil {
+		next.Converged, next.Message = false, clip(err.Error()) // an audit, or a wait for another machine
 	} else if report.Run.Err() != nil {
 		next.Converged, next.Message = false, turnMessage(next.Interrupts)
 	} else if skew.Abs() > maxSkew {
@@ -101,12 +107,31 @@ func (r *reporter) done(report converge.Report) {
 	r.put(next, nil, report.Changes)
 }
 
+func firstFailure(run *converge.Run) *agentv1.Failure {
+	for i := range run.Outcomes {
+		if f := run.Outcomes[i].Failure(); f != nil {
+			return f
+		}
+	}
+	return nil
+}
+
+// unsettled withdraws the claim that the proofs are of a settled machine.
+func (r *reporter) unsettled() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next := proto.CloneOf(r.status)
+	next.ProvenHash = []byte{}
+	r.put(next, nil, nil)
+}
+
 // failed reports a desired state that cannot be run.
 func (r *reporter) failed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := proto.CloneOf(r.status)
 	next.Converged, next.Failed, next.Message = false, true, clip(err.Error())
+	next.Failure = (&converge.Outcome{Resource: "agent", Err: err}).Failure()
 	r.put(next, nil, nil)
 }
 

@@ -69,7 +69,7 @@ func TestStatusTellsWhatIsSlow(t *testing.T) {
 		skew = -24 * time.Hour
 		r.done(converge.Report{Epoch: state, Run: &converge.Run{}})
 		r.done(converge.Report{Epoch: state, Run: &converge.Run{Outcomes: []converge.Outcome{{Resource: "x/y", Err: errors.New("no")}}}})
-		want := "changing package/all||the machine's clock is 24h0m0s behind the servers'|x/y: no"
+		want := "changing package/all||the machine's clock is 24h0m0s behind the servers'|no (x/y)"
 		if got := strings.Join(messages, "|"); got != want {
 			t.Errorf("messages %q, want %q", got, want)
 		}
@@ -99,6 +99,43 @@ func TestMessagesCanBeEncoded(t *testing.T) {
 	for name, text := range map[string]string{"cut": strings.Repeat("ö", 600) + strings.Repeat("x…", 600), "odd": "x" + strings.Repeat("ö", 600), "raw": "said \xff"} {
 		if _, err := proto.Marshal(&agentv1.Report{Message: clip(text)}); err != nil {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// reports returns a reporter and the status that its outbox would send.
+func reports() (*reporter, *agentv1.Report) {
+	r, last := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 }), &agentv1.Report{}
+	r.send = func(report *agentv1.Report) { proto.Reset(last); proto.Merge(last, report) }
+	return r, last
+}
+
+func runOf(hash string, o converge.Outcome) converge.Report {
+	return converge.Report{Epoch: &desired.State{Hash: []byte(hash)}, Run: &converge.Run{Outcomes: []converge.Outcome{o}}}
+}
+
+func TestFailureStaysWhileItsStepIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, last := reports()
+		r.done(runOf("h", converge.Outcome{Resource: "service/a", Err: errors.New("no")}))
+		r.applying("service/a")
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if !last.Failed || last.Failure.GetCause() != "no" {
+			t.Errorf("got %v, want the failure", last)
+		}
+	})
+}
+
+func TestStartedServicesAreOfOneStateAndNoRepairs(t *testing.T) {
+	r, last := reports()
+	for i, c := range []struct {
+		hash                 string
+		changed, drift, want bool
+	}{{"a", true, false, true}, {"a", false, false, true}, {"b", false, false, false}, {"b", true, true, false}} {
+		r.done(runOf(c.hash, converge.Outcome{Resource: "service/a", Changed: c.changed, Drift: c.drift}))
+		if last.StartedServices != c.want {
+			t.Errorf("run %d: got %v, want %v", i, last.StartedServices, c.want)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func (l *resourceLog) recordRun(run *converge.Run) {
 		}
 		r.Audit = o.Err != nil && o.Diff != ""
 		if o.Err != nil && !o.Waits() && !errors.Is(o.Err, converge.ErrAudit) {
-			r.Error = clip(o.Err.Error())
+			r.Error, r.Failure = clip(o.Err.Error()), o.Failure()
 		}
 		l.resources = append(l.resources, r)
 	}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -117,12 +118,14 @@ func (a *Agent) reportFailedUpgrade(ctx context.Context) {
 	}
 }
 
-// watch runs the watcher, if there is one.
+// watch runs the watcher, if there is one, and the monitor of units that it feeds.
 func (a *Agent) watch(ctx context.Context) error {
 	if a.watcher == nil {
 		return nil
 	}
-	return a.watcher.Run(ctx)
+	monitored := make(chan error)
+	go func() { monitored <- a.vitals.Run(ctx) }()
+	return errors.Join(a.watcher.Run(ctx), <-monitored)
 }
 
 // Undo rolls back an unconfirmed "change" or "upgrade", or both if what is empty. With "boot", it rolls back an upgrade that a

@@ -1,24 +1,26 @@
 package agent
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/vitals"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
-
-// steady is how long a started service must run before the machine counts as settled. Many broken services exit within that time.
-const steady = 2 * time.Second
 
 // settling tracks which desired state the machine is in and since when, because proofs of a just-started service are unreliable.
 type settling struct {
 	mu    sync.Mutex
 	state []byte
-	// since is the time of the last change. After a service starts, it is steady in the future.
+	// since is the time of the last change. After a service starts, it is vitals.Steady in the future.
 	since time.Time
+	// shaky means that a unit is down or has only just come up, and shakes counts how often that began.
+	shaky  bool
+	shakes int
 }
 
 // moment identifies the machine's state at the start of a round of proofs.
@@ -26,7 +28,8 @@ type moment struct {
 	// hash identifies the desired state that the machine had settled in, or is empty.
 	hash string
 	// since is when a run last changed something.
-	since time.Time
+	since  time.Time
+	shakes int
 }
 
 // recordRun records a finished run. If it started services, the result is the time until the machine has settled, otherwise 0.
@@ -40,8 +43,8 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 		s.state = nil // while the machine waits for its turn, proofs describe the previous state
 	}
 	if startsServices(r) {
-		s.since = time.Now().Add(steady)
-		return steady
+		s.since = time.Now().Add(vitals.Steady)
+		return vitals.Steady
 	}
 	if now := time.Now(); (r.First || len(r.Changes) > 0) && now.After(s.since) {
 		s.since = now
@@ -53,19 +56,29 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 func (s *settling) now() moment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Now().Before(s.since) {
-		return moment{since: s.since}
+	if s.shaky || time.Now().Before(s.since) {
+		return moment{since: s.since, shakes: s.shakes}
 	}
-	return moment{string(s.state), s.since}
+	return moment{string(s.state), s.since, s.shakes}
+}
+
+// shake records whether the machine is shaky, and reports whether that has just begun.
+func (s *settling) shake(shaky bool) (began bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if began = shaky && !s.shaky; began {
+		s.shakes++
+	}
+	s.shaky = shaky
+	return began
 }
 
 func startsServices(r converge.Report) bool {
-	for _, o := range r.Run.Outcomes {
-		if o.Changed && (strings.HasPrefix(o.Resource, "service/") || strings.HasPrefix(o.Resource, "daemon/")) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Run.Outcomes, changedService)
+}
+
+func changedService(o converge.Outcome) bool {
+	return o.Changed && (strings.HasPrefix(o.Resource, "service/") || strings.HasPrefix(o.Resource, "daemon/"))
 }
 
 // repairedService reports whether a change repaired a service that had drifted.

@@ -38,13 +38,13 @@ var kinds = map[string][]string{
 }
 
 // excuseDeferred passes proofs that fail only because a change is deferred. The machine still works as before and must stay in
-// service; its report shows that it has not converged.
+// service; its report shows that it has not converged. A proof that names a failure, such as a unit that is down, is never excused.
 func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 	if run == nil {
 		return
 	}
 	for _, p := range set {
-		if p.State != agentv1.ProofState_PROOF_STATE_FAILED {
+		if p.State != agentv1.ProofState_PROOF_STATE_FAILED || p.Failure != nil {
 			continue
 		}
 		if why := onlyWaits(run, kinds[p.Assumption]); why != "" {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/vitals"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -35,6 +37,18 @@ type State struct {
 	Programs Programs
 	// Initializations decides which machine initializes a service. It may be nil.
 	Initializations Initializations
+	// Vitals follows the machine's units across states. It may be nil.
+	Vitals *vitals.Monitor
+}
+
+// Monitor returns Vitals or, outside a running agent, a monitor without a history.
+func (s *State) Monitor(h *host.Host) *vitals.Monitor {
+	if s.Vitals != nil {
+		return s.Vitals
+	}
+	m := vitals.New(h, func(vitals.Change) {})
+	m.Set(s.Machine.GetName(), s.Pool.GetServices())
+	return m
 }
 
 // Initializations is the cluster's record of the services that were initialized once for a pool.

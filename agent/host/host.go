@@ -7,6 +7,7 @@ package host
 import (
 	"context"
 	"io"
+	"strings"
 	"time"
 )
 
@@ -51,11 +52,14 @@ type Result struct {
 type Units interface {
 	// Unit returns the state of a unit; a unit that does not exist has Load "not-found". A template is never active.
 	Unit(ctx context.Context, name string) (Unit, error)
+	// Inspect says more than Unit, at a higher cost. It leaves MainPID at 0 and is not for templates.
+	Inspect(ctx context.Context, name string) (Detail, error)
 	// Prefetch starts fetching the units' states and discards those of the previous call. Each state serves one call of Unit, and
 	// expires after a second or when any unit is changed through this interface.
 	Prefetch(names ...string)
 	Start(ctx context.Context, name string) error
 	Stop(ctx context.Context, name string) error
+	// Restart also lifts the unit's start limit.
 	Restart(ctx context.Context, name string) error
 	// ReloadOrRestart restarts a unit only if it cannot reload.
 	ReloadOrRestart(ctx context.Context, name string) error
@@ -86,4 +90,10 @@ func (u Unit) Runs() bool { return u.Active == "active" || u.Active == "reloadin
 func (u Unit) Ended() bool { return u.Oneshot && !u.Remains && u.Active == "inactive" }
 
 // Working reports whether a oneshot service is running.
-func (u Unit) Working() bool { return u.Oneshot && u.Active == "activating" }
+func (u Unit) Working() bool { return u.Oneshot && u.Active == "activating" && !u.Restarting() }
+
+// Restarting reports whether the unit has ended and systemd waits to start it again.
+func (u Unit) Restarting() bool { return strings.Contains(u.Sub, "auto-restart") }
+
+// Changing reports whether systemd is starting, stopping or restarting the unit.
+func (u Unit) Changing() bool { return u.Active == "activating" || u.Active == "deactivating" }

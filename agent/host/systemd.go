@@ -162,7 +162,10 @@ func (s *Systemd) Stop(ctx context.Context, name string) error {
 
 // Restart implements Units.
 func (s *Systemd) Restart(ctx context.Context, name string) error {
-	return s.job(ctx, "restart", name, (*dbus.Conn).RestartUnitContext)
+	return s.job(ctx, "restart", name, func(c *dbus.Conn, ctx context.Context, name, mode string, done chan<- string) (int, error) {
+		_ = c.ResetFailedUnitContext(ctx, name) // fails for a unit that is not loaded, which has no limit to lift
+		return c.RestartUnitContext(ctx, name, mode, done)
+	})
 }
 
 // ReloadOrRestart implements Units.

@@ -49,7 +49,7 @@ func (o *Outbox) Put(r *agentv1.Report) {
 	o.put++
 	o.status = &agentv1.Report{
 		DesiredHash: r.DesiredHash, PoolGeneration: r.PoolGeneration, Converged: r.Converged, Message: r.Message, AgentVersion: r.AgentVersion,
-		ProvenHash: r.ProvenHash, Interrupts: r.Interrupts, Failed: r.Failed,
+		ProvenHash: r.ProvenHash, Interrupts: r.Interrupts, Failed: r.Failed, Failure: r.Failure, StartedServices: r.StartedServices,
 	}
 	o.next = merge(o.next, r)
 	o.signal()

@@ -15,7 +15,7 @@ func TestEveryAnswerSaysWhatToDo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.SampledFrom([]string{"", "x"})
 		v := verdict{
-			agentv1.ProofState(rapid.IntRange(1, 3).Draw(t, "state")), text.Draw(t, "expected"), text.Draw(t, "found"), text.Draw(t, "remedy"),
+			agentv1.ProofState(rapid.IntRange(1, 3).Draw(t, "state")), text.Draw(t, "expected"), text.Draw(t, "found"), text.Draw(t, "remedy"), nil,
 		}
 		defect := rapid.Bool().Draw(t, "defect")
 		set := runProofs(context.Background(), "m", []proof{

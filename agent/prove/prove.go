@@ -100,18 +100,27 @@ type proof struct {
 type verdict struct {
 	state                   agentv1.ProofState
 	expected, found, remedy string
+	// failure is set if more is known about a failed proof than what was found.
+	failure *agentv1.Failure
 }
 
 func proven(expected, found string) verdict {
-	return verdict{agentv1.ProofState_PROOF_STATE_PROVEN, expected, found, ""}
+	return verdict{agentv1.ProofState_PROOF_STATE_PROVEN, expected, found, "", nil}
 }
 
 func failed(expected, found, remedy string) verdict {
-	return verdict{agentv1.ProofState_PROOF_STATE_FAILED, expected, found, remedy}
+	return verdict{agentv1.ProofState_PROOF_STATE_FAILED, expected, found, remedy, nil}
+}
+
+// failedWith is a failed verdict that leads with the failure's cause.
+func failedWith(expected string, f *agentv1.Failure) verdict {
+	v := failed(expected, f.Cause+" ("+f.Subject+")", "see "+cmp.Or(f.Command, "the machine's events"))
+	v.failure = f
+	return v
 }
 
 func unprovable(expected, found, remedy string) verdict {
-	return verdict{agentv1.ProofState_PROOF_STATE_UNPROVABLE, expected, found, remedy}
+	return verdict{agentv1.ProofState_PROOF_STATE_UNPROVABLE, expected, found, remedy, nil}
 }
 
 // Own proves the machine's own assumptions, always in the same order.
@@ -153,7 +162,7 @@ func runProofs(ctx context.Context, machine string, list []proof) []*agentv1.Pro
 		v := list[i].answer(ctx)
 		answers[i] = &agentv1.Proof{
 			Assumption: list[i].assumption, Machine: machine, State: v.state,
-			Expected: bounded(v.expected), Found: bounded(v.found), Remedy: bounded(v.remedy),
+			Expected: bounded(v.expected), Found: bounded(v.found), Remedy: bounded(v.remedy), Failure: v.failure,
 		}
 	})
 	return answers

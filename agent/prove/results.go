@@ -52,19 +52,24 @@ func resources(run outcomes, what string, kinds ...string) verdict {
 	if err != nil {
 		return unprovable(expected, "not known: "+firstLine(err.Error()), "wait for the agent's next run")
 	}
-	for _, o := range r.Outcomes {
+	v := proven(expected, "as desired")
+	// Backward, so that the first difference is the one that remains. A failure outranks any other difference.
+	for _, o := range slices.Backward(r.Outcomes) {
 		kind, _, _ := strings.Cut(o.Resource, "/")
 		if !slices.Contains(kinds, kind) {
 			continue
 		}
-		switch {
+		switch f := o.Failure(); {
+		case f != nil:
+			v = failedWith(expected, f)
+		case v.failure != nil:
 		case o.Err != nil && !errors.Is(o.Err, converge.ErrAudit):
-			return failed(expected, o.Resource+": "+firstLine(o.Err.Error()), "see the machine's events")
+			v = failed(expected, o.Resource+": "+firstLine(o.Err.Error()), "see the machine's events")
 		case o.Diff != "" && !o.Changed:
-			return failed(expected, o.Resource+": "+firstLine(o.Diff), repairs)
+			v = failed(expected, o.Resource+": "+firstLine(o.Diff), repairs)
 		}
 	}
-	return proven(expected, "as desired")
+	return v
 }
 
 func firstLine(s string) string {

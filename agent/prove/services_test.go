@@ -1,8 +1,9 @@
 package prove
 
 import (
-	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -11,29 +12,43 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestServicesRunNow: what is to run is asked for now. A unit that does its work and ends is as it should be once it has.
-func TestServicesRunNow(t *testing.T) {
-	h, _, units := hosttest.New(t)
-	run := &converge.Run{Outcomes: []converge.Outcome{{Resource: "service/a.service"}}}
-	p, err := New(Config{Host: &h, Results: func(context.Context) (*converge.Run, error) { return run, nil }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	state := &desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "a.service", Running: true}}}}
+func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
+	const (
+		step     = agentv1.FailureKind_FAILURE_KIND_STEP
+		unit     = agentv1.FailureKind_FAILURE_KIND_UNIT
+		starting = agentv1.FailureKind_FAILURE_KIND_STARTING
+	)
 	for _, c := range []struct {
-		name string
-		unit host.Unit
-		want agentv1.ProofState
+		name  string
+		unit  host.Unit
+		err   error
+		state agentv1.ProofState
+		kind  agentv1.FailureKind
 	}{
-		{"runs", host.Unit{Active: "active"}, yes},
-		{"has ended", host.Unit{Active: "inactive"}, no},
-		{"has done its work", host.Unit{Active: "inactive", Oneshot: true}, yes},
-		{"is at work", host.Unit{Active: "activating", Oneshot: true}, yes},
-		{"could not do its work", host.Unit{Active: "failed", Oneshot: true}, no},
+		{"runs", host.Unit{Active: "active"}, nil, yes, 0},
+		{"is stopped", host.Unit{Active: "inactive"}, nil, no, starting},
+		{"starts slowly", host.Unit{Active: "activating"}, nil, no, starting},
+		{"has done its work", host.Unit{Active: "inactive", Oneshot: true}, nil, yes, 0},
+		{"is at work", host.Unit{Active: "activating", Oneshot: true}, nil, yes, 0},
+		{"could not do its work", host.Unit{Active: "failed", Oneshot: true}, nil, no, step},
+		{"cannot be started", host.Unit{Active: "failed"}, &converge.Failure{Kind: unit}, no, unit},
+		{"is new and waits for a turn", host.Unit{Active: "inactive"}, converge.ErrTurn, no, 0},
+		{"has failed and waits for a turn", host.Unit{Active: "failed"}, converge.ErrTurn, no, step},
 	} {
-		units.Set("a.service", c.unit)
-		if v := p.services(t.Context(), state, func() (*converge.Run, error) { return run, nil }); v.state != c.want {
-			t.Errorf("%s: %v, found %s", c.name, v.state, v.found)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			h, _, units := hosttest.New(t)
+			units.Set("a.service", c.unit)
+			s := &desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "a.service", Running: true}}}}
+			s.Vitals = s.Monitor(&h)
+			run := func() (*converge.Run, error) {
+				return &converge.Run{Outcomes: []converge.Outcome{{Resource: "service/a.service", Err: c.err}}}, nil
+			}
+			p := &Prover{host: &h}
+			p.services(t.Context(), s, run)
+			time.Sleep(time.Minute)
+			if v := p.services(t.Context(), s, run); v.state != c.state || v.failure.GetKind() != c.kind {
+				t.Errorf("%s: got %v, %v, want %v, %v", c.name, v.state, v.failure, c.state, c.kind)
+			}
+		})
 	}
 }

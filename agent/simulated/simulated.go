@@ -150,6 +150,9 @@ func (none) Run(context.Context, host.Command) (host.Result, error) {
 func (none) Unit(context.Context, string) (host.Unit, error) {
 	return host.Unit{}, unsupported("ask for a unit")
 }
+func (none) Inspect(context.Context, string) (host.Detail, error) {
+	return host.Detail{}, unsupported("ask for a unit")
+}
 func (none) Prefetch(...string)                            {}
 func (none) Start(context.Context, string) error           { return unsupported("start a unit") }
 func (none) Stop(context.Context, string) error            { return unsupported("stop a unit") }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
 )
@@ -12,17 +13,21 @@ import (
 // Units is a service manager in memory. The zero value has no units.
 type Units struct {
 	mu    sync.Mutex
-	units map[string]host.Unit
+	units map[string]host.Detail
+	runs  int
 	fails map[string]error
 	log   []string
 }
 
 // Set makes a unit exist in that state.
-func (u *Units) Set(name string, unit host.Unit) {
+func (u *Units) Set(name string, unit host.Unit) { u.SetDetail(name, host.Detail{Unit: unit}) }
+
+// SetDetail is Set with all that Inspect returns.
+func (u *Units) SetDetail(name string, unit host.Detail) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.units == nil {
-		u.units = make(map[string]host.Unit)
+		u.units = make(map[string]host.Detail)
 	}
 	u.units[name] = unit
 }
@@ -46,16 +51,22 @@ func (u *Units) Log() []string {
 }
 
 // Unit implements host.Units.
-func (u *Units) Unit(_ context.Context, name string) (host.Unit, error) {
+func (u *Units) Unit(ctx context.Context, name string) (host.Unit, error) {
+	d, err := u.Inspect(ctx, name)
+	return d.Unit, err
+}
+
+// Inspect implements host.Units.
+func (u *Units) Inspect(_ context.Context, name string) (host.Detail, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if err := u.fails["unit "+name]; err != nil {
-		return host.Unit{}, err
+		return host.Detail{}, err
 	}
 	if unit, ok := u.units[name]; ok {
 		return unit, nil
 	}
-	return host.Unit{Load: "not-found", Active: "inactive", Sub: "dead"}, nil
+	return host.Detail{Unit: host.Unit{Load: "not-found", Active: "inactive", Sub: "dead"}}, nil
 }
 
 // Prefetch implements host.Units.
@@ -63,42 +74,42 @@ func (u *Units) Prefetch(...string) {}
 
 // Start implements host.Units.
 func (u *Units) Start(ctx context.Context, name string) error {
-	return u.change("start", name, activate)
+	return u.change("start", name, u.activate)
 }
 
 // Stop implements host.Units.
 func (u *Units) Stop(_ context.Context, name string) error {
-	return u.change("stop", name, func(unit *host.Unit) { unit.Active, unit.Sub = "inactive", "dead" })
+	return u.change("stop", name, func(unit *host.Detail) { unit.Active, unit.Sub = "inactive", "dead" })
 }
 
 // Restart implements host.Units.
 func (u *Units) Restart(_ context.Context, name string) error {
-	return u.change("restart", name, activate)
+	return u.change("restart", name, u.activate)
 }
 
 // ReloadOrRestart implements host.Units.
 func (u *Units) ReloadOrRestart(_ context.Context, name string) error {
-	return u.change("reload-or-restart", name, activate)
+	return u.change("reload-or-restart", name, u.activate)
 }
 
 // Enable implements host.Units.
 func (u *Units) Enable(_ context.Context, name string) error {
-	return u.change("enable", name, func(unit *host.Unit) { unit.File = "enabled" })
+	return u.change("enable", name, func(unit *host.Detail) { unit.File = "enabled" })
 }
 
 // Disable implements host.Units.
 func (u *Units) Disable(_ context.Context, name string) error {
-	return u.change("disable", name, func(unit *host.Unit) { unit.File = "disabled" })
+	return u.change("disable", name, func(unit *host.Detail) { unit.File = "disabled" })
 }
 
 // Mask implements host.Units.
 func (u *Units) Mask(_ context.Context, name string) error {
-	return u.change("mask", name, func(unit *host.Unit) { unit.Load, unit.File = "masked", "masked" })
+	return u.change("mask", name, func(unit *host.Detail) { unit.Load, unit.File = "masked", "masked" })
 }
 
 // Unmask implements host.Units.
 func (u *Units) Unmask(_ context.Context, name string) error {
-	return u.change("unmask", name, func(unit *host.Unit) { unit.Load, unit.File = "loaded", "disabled" })
+	return u.change("unmask", name, func(unit *host.Detail) { unit.Load, unit.File = "loaded", "disabled" })
 }
 
 // DaemonReload implements host.Units.
@@ -109,9 +120,13 @@ func (u *Units) DaemonReload(context.Context) error {
 	return u.fails["daemon-reload"]
 }
 
-func activate(unit *host.Unit) { unit.Active, unit.Sub = "active", "running" }
+func (u *Units) activate(unit *host.Detail) {
+	u.runs++
+	unit.Active, unit.Sub, unit.Result, unit.Invocation = "active", "running", "success", fmt.Sprint("run", u.runs)
+	unit.Since, unit.Restarts, unit.Exited, unit.Populated = time.Now(), 0, false, unit.Detached != ""
+}
 
-func (u *Units) change(action, name string, f func(*host.Unit)) error {
+func (u *Units) change(action, name string, f func(*host.Detail)) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.log = append(u.log, action+" "+name)

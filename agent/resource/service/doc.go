@@ -4,8 +4,8 @@
 // Services are applied last, after their packages, files, accounts, names, time and firewall. A unit is restarted when the
 // content of its unit files or restartOn files differs from what it was started with. The hashes are stored on disk, so a
 // change made while the agent was down counts, and rewriting identical content does not. A unit is also restarted when its
-// executable or one of its libraries has been replaced, for example by a package upgrade. If a unit fails to start, the
-// error includes the end of its journal.
+// executable or one of its libraries has been replaced, for example by a package upgrade. Parts of a unit that are down
+// are started too. Package vitals finds them, explains a failed start, and judges a unit that systemd is starting or restarting.
 //
 // A oneshot unit runs once, and again when its files change. A unit listed as stopped is not interrupted when a timer, path
 // or socket has activated it. For a template only the files are managed; its instances are separate services, which restart

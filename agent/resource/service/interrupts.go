@@ -82,6 +82,9 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		}
 		return "stop " + s.want.Name + ": the manifest lists it as stopped", nil
 	}
+	if status, err := s.vitals.Look(ctx, s.want.Name); err != nil || !status.Serves {
+		return "", err
+	}
 	now, err := s.hashAfter()
 	if err != nil {
 		return "", err

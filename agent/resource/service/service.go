@@ -2,12 +2,9 @@ package service
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -15,22 +12,16 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
+	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
-)
-
-const (
-	// startTimeout bounds the wait for a started unit to become active; pollEvery is the polling interval.
-	startTimeout = 30 * time.Second
-	pollEvery    = 200 * time.Millisecond
-	// journalLines is how many log lines a start failure includes.
-	journalLines = "8"
 )
 
 // New returns the resources for the pool's services. The first removes unlisted services, which may hold ports that new ones need.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
 	gone := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
+	monitor := s.Monitor(h)
 	list, others := []converge.Resource{gone}, &peers{unlisted: gone}
 	for _, want := range s.Pool.GetServices() {
 		if base, ending := splitName(want.Name); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
@@ -48,7 +39,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	}
 	for _, want := range s.Pool.GetServices() {
 		gone.listed[want.Name] = true
-		one := &service{host: h, want: want, starts: record, triggered: triggered[want.Name], peers: others, listed: files, units: []*agentv1.Service{want}}
+		one := &service{
+			host: h, want: want, starts: record, vitals: monitor, triggered: triggered[want.Name], peers: others, listed: files,
+			units: []*agentv1.Service{want},
+		}
 		if of := templates[templateOf(want.Name)]; of != nil {
 			one.units = append(one.units, of)
 		}
@@ -66,6 +60,7 @@ type service struct {
 	host   *host.Host
 	want   *agentv1.Service
 	starts *starts.Record
+	vitals *vitals.Monitor
 	// watched lists the files whose change restarts the unit.
 	watched []string
 	// triggered means that a listed timer, path or socket activates this unit.
@@ -121,7 +116,14 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 		if err != nil {
 			return converge.Diff{}, err
 		}
+		down, err := s.vitals.Down(ctx, s.want.Name)
+		if err != nil {
+			return converge.Diff{}, err
+		}
 		diffs = append(diffs, why)
+		for _, unit := range down {
+			diffs = append(diffs, unit+" is down, wanted running")
+		}
 	}
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
 }
@@ -262,9 +264,11 @@ func maskedPermanently(u host.Unit) bool { return u.File == "masked" }
 
 func missing(u host.Unit) bool { return u.Load == "not-found" }
 
-// up reports whether a unit is running or, for a oneshot, whether the agent has started it.
+// up reports whether a unit needs no start: it is running, or the agent has started it and the rest is up to systemd. That includes
+// a oneshot that has ended, and one whose timer will try again.
 func (s *service) up(u host.Unit) (bool, error) {
-	if u.Ended() || u.Working() {
+	failedJob := s.triggered && u.Oneshot && !u.Remains && u.Active == "failed"
+	if u.Ended() || u.Changing() || failedJob {
 		return s.starts.Known(s.want.Name)
 	}
 	return u.Runs(), nil
@@ -353,132 +357,4 @@ func (s *service) find(ctx context.Context) (host.Unit, error) {
 		return u, errs.New(errs.NotFound, "cannot start %s: no such unit", s.want.Name).WithHint("list the package or file that provides it")
 	}
 	return u, nil
-}
-
-// start starts the unit, or restarts it if it is outdated, and waits until it runs.
-func (s *service) start(ctx context.Context, u host.Unit) error {
-	// Hash first, so that the next check notices changes made during the start.
-	now, err := starts.Hash(s.host, s.watched)
-	if err != nil {
-		return err
-	}
-	up, err := s.up(u)
-	if err != nil {
-		return err
-	}
-	why, err := s.outdated(u)
-	if err != nil {
-		return err
-	}
-	switch {
-	case !up:
-		err = s.startUnit(ctx)
-	case why != "":
-		// Another resource may have changed a unit file.
-		if slices.ContainsFunc(s.want.RestartOn, isUnitFile) {
-			err = s.host.Units.DaemonReload(ctx)
-		}
-		if err == nil {
-			err = s.host.Units.Restart(ctx, s.want.Name)
-		}
-	default:
-		return nil
-	}
-	if err == nil {
-		err = s.waitUntilStarted(ctx)
-	}
-	if err != nil {
-		return s.explain(ctx, err)
-	}
-	return s.starts.Put(s.want.Name, now)
-}
-
-// startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.
-func (s *service) startUnit(ctx context.Context) error {
-	behind, err := s.socketService(ctx)
-	if err == nil && behind != "" {
-		err = s.host.Units.Stop(ctx, behind)
-	}
-	if err != nil {
-		return err
-	}
-	if err = s.host.Units.Start(ctx, s.want.Name); err != nil {
-		err = s.retryStart(ctx, err)
-	}
-	if behind != "" {
-		err = errors.Join(err, s.host.Units.Start(ctx, behind))
-	}
-	return err
-}
-
-// socketService returns a socket's service if that is running, or "".
-func (s *service) socketService(ctx context.Context) (string, error) {
-	base, ok := strings.CutSuffix(s.want.Name, ".socket")
-	if !ok {
-		return "", nil
-	}
-	u, err := s.host.Units.Unit(ctx, base+".service")
-	if err != nil || !u.Runs() {
-		return "", err
-	}
-	return base + ".service", nil
-}
-
-// retryStart handles a failed start. A oneshot that outlasts the wait is not a failure. Any other unit may require one that is listed
-// later, so it is retried after the missing units are written.
-func (s *service) retryStart(ctx context.Context, cause error) error {
-	if u, err := s.host.Units.Unit(ctx, s.want.Name); err == nil && u.Working() {
-		return nil
-	}
-	wrote, err := s.peers.writeMissing(ctx)
-	if err != nil || !wrote {
-		return errors.Join(cause, err)
-	}
-	return s.host.Units.Start(ctx, s.want.Name)
-}
-
-// waitUntilStarted waits until the unit is active, or has done its work.
-func (s *service) waitUntilStarted(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	last := "unknown"
-	for {
-		u, err := s.host.Units.Unit(ctx, s.want.Name)
-		switch {
-		case ctx.Err() != nil:
-		case err != nil:
-			return err
-		case u.Runs(), u.Ended(), u.Working():
-			return nil
-		case u.Active == "inactive":
-			return errors.New("it ended at once, without a failure: a unit that does its work and ends needs Type=oneshot")
-		case stopped(u):
-			return fmt.Errorf("it is %s after its start", u.Active)
-		default:
-			last = u.Active
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("it is still %s after %s", last, startTimeout)
-		case <-tick.C:
-		}
-	}
-}
-
-// explain adds the last lines of the unit's journal to an error.
-func (s *service) explain(ctx context.Context, cause error) error {
-	e := errs.New(errs.Unavailable, "cannot start %s: %w", s.want.Name, cause).WithHint("see journalctl -u %s on the machine", s.want.Name)
-	r, err := s.host.Commands.Run(ctx, host.Command{
-		Path: "journalctl", Args: []string{"--unit", s.want.Name, "--lines", journalLines, "--no-pager", "--quiet", "--output", "cat"}, Timeout: 5 * time.Second,
-	})
-	if text := strings.TrimSpace(string(r.Stdout)); err == nil && r.Exit == 0 && text != "" {
-		const most = 1 << 10
-		if len(text) > most {
-			text = "…" + text[len(text)-most:]
-		}
-		e.Message += "; its journal says:\n" + strings.ToValidUTF8(text, "�")
-	}
-	return e
 }

@@ -1,14 +1,12 @@
 package service_test
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -120,17 +118,6 @@ func TestRestartsWhenAFileChanged(t *testing.T) {
 	settle("restart " + unit)
 }
 
-func TestFailureCarriesTheJournal(t *testing.T) {
-	h, c, u := hosttest.New(t)
-	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
-	u.Fail("start "+unit, errors.New("systemd says failed"))
-	c.Answer("journalctl", "java: not found\n")
-	err := resource(&h, &agentv1.Service{Name: unit, Running: true, Enabled: true}).Apply(t.Context())
-	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "systemd says failed") || !strings.Contains(err.Error(), "java: not found") {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestUnitThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
@@ -140,24 +127,4 @@ func TestUnitThatDoesNotExist(t *testing.T) {
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
 		t.Errorf("apply: %v", err)
 	}
-}
-
-// activating is a unit that starts for ever.
-type activating struct{ host.Units }
-
-func (activating) Unit(context.Context, string) (host.Unit, error) {
-	return host.Unit{Load: "loaded", Active: "activating", File: "enabled"}, nil
-}
-
-func TestWaitIsBounded(t *testing.T) {
-	h, c, u := hosttest.New(t)
-	u.Set(unit, host.Unit{Load: "loaded"})
-	c.Answer("journalctl", "")
-	h.Units = activating{u}
-	synctest.Test(t, func(t *testing.T) {
-		err := resource(&h, &agentv1.Service{Name: unit, Running: true, Enabled: true}).Apply(t.Context())
-		if err == nil || !strings.Contains(err.Error(), "still activating after 30s") {
-			t.Errorf("got %v", err)
-		}
-	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/vitals"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -16,10 +17,11 @@ import (
 type Pool struct {
 	host     *host.Host
 	services []*agentv1.Service
+	vitals   *vitals.Monitor
 }
 
 // Of returns the services of a desired state.
-func Of(s *desired.State, h *host.Host) *Pool { return &Pool{h, s.Pool.GetServices()} }
+func Of(s *desired.State, h *host.Host) *Pool { return &Pool{h, s.Pool.GetServices(), s.Monitor(h)} }
 
 // Serves reports whether restarting the unit interrupts service. Timers and paths only start other units.
 func Serves(unit string) bool { return !slices.Contains([]string{".timer", ".path"}, path.Ext(unit)) }
@@ -150,7 +152,7 @@ func restartedFor(want *agentv1.Service, file string) bool {
 	return want.Running && slices.Contains(want.RestartOn, file)
 }
 
-// running returns the running services that pass a filter.
+// running returns the services that pass a filter and serve: a crash loop does not, nor a wrapper whose parts are all down.
 func (p *Pool) running(ctx context.Context, wanted func(*agentv1.Service, host.Unit) (bool, error)) ([]string, error) {
 	var units []string
 	for _, want := range p.services {
@@ -168,7 +170,14 @@ func (p *Pool) running(ctx context.Context, wanted func(*agentv1.Service, host.U
 		if err != nil {
 			return nil, err
 		}
-		if is {
+		if !is {
+			continue
+		}
+		status, err := p.vitals.Look(ctx, want.Name)
+		if err != nil {
+			return nil, err
+		}
+		if status.Serves {
 			units = append(units, want.Name)
 		}
 	}

@@ -1,0 +1,96 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Detail is a unit's current or last run, and its relations to other units (org.freedesktop.systemd1(5)).
+type Detail struct {
+	Unit
+	// Invocation identifies the run. It is empty if the unit has not been started since systemd loaded it.
+	Invocation string
+	// Since is when the unit last became active.
+	Since time.Time
+	// Restarts counts systemd's own restarts since the unit was last started on request.
+	Restarts int
+	// Result is success, exit-code, signal, oom-kill, timeout ... Status is the main process's exit status or signal.
+	Result string
+	Status int
+	// Exited means that the main process ended before anybody asked the unit to stop.
+	Exited bool
+	// Queued means that systemd has a job for the unit, and Skipped that a condition kept it from starting.
+	Queued, Skipped bool
+	// Detached is the command of a service that stays active whatever becomes of the processes that the command leaves behind, as a
+	// SysV script does. It is empty for other units. Populated means that such processes exist.
+	Detached  string
+	Populated bool
+	// Parts stop when this unit does: ConsistsOf and BoundBy. Wants start with it: Wants, Requires and Upholds.
+	Parts, Wants []string
+	// Triggers is what a timer, path or socket starts, except for services that handle a single connection.
+	Triggers []string
+}
+
+// Inspect implements Units.
+func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
+	conn, err := s.dial(ctx)
+	if err != nil {
+		return Detail{}, err
+	}
+	// One call, so that all values are of the same instant.
+	all, err := conn.GetAllPropertiesContext(ctx, name)
+	if err != nil {
+		return Detail{}, fmt.Errorf("cannot get state of unit %s: %w", name, err)
+	}
+	p := values(all)
+	d := Detail{
+		Unit: Unit{
+			Load: p.text("LoadState"), Active: p.text("ActiveState"), Sub: p.text("SubState"), File: p.text("UnitFileState"),
+			Oneshot: p["Type"] == "oneshot", Remains: p["RemainAfterExit"] == true,
+		},
+		Since:   fromMonotonic(p.number("ActiveEnterTimestampMonotonic")),
+		Result:  p.text("Result"),
+		Skipped: p["ConditionResult"] == false && p.number("ConditionTimestampMonotonic") > 0 || p["Result"] == "exec-condition",
+		Parts:   slices.Concat(p.list("ConsistsOf"), p.list("BoundBy")),
+		Wants:   slices.Concat(p.list("Wants"), p.list("Requires"), p.list("Upholds")),
+	}
+	id, _ := p["InvocationID"].([]byte)
+	restarts, _ := p["NRestarts"].(uint32)
+	status, _ := p["ExecMainStatus"].(int32)
+	d.Invocation, d.Restarts, d.Status = fmt.Sprintf("%x", id), int(restarts), int(status)
+	exit := p.number("ExecMainExitTimestampMonotonic")
+	d.Exited = exit > 0 && exit <= p.number("ActiveExitTimestampMonotonic")
+	if job, _ := p["Job"].([]any); len(job) > 0 {
+		d.Queued = job[0] != uint32(0)
+	}
+	if p["Accept"] != true {
+		d.Triggers = p.list("Triggers")
+	}
+	if start, _ := p["ExecStart"].([][]any); len(start) > 0 && d.Remains && (d.Oneshot || p["Type"] == "forking") {
+		tasks := p.number("TasksCurrent")
+		d.Detached = fmt.Sprint(start[0][1])
+		d.Populated = d.Sub == "running" || tasks > 0 && tasks != math.MaxUint64
+	}
+	return d, nil
+}
+
+// values are a unit's properties. One that its type or an older systemd lacks reads as zero.
+type values map[string]any
+
+func (v values) text(name string) string   { s, _ := v[name].(string); return s }
+func (v values) number(name string) uint64 { n, _ := v[name].(uint64); return n }
+func (v values) list(name string) []string { l, _ := v[name].([]string); return l }
+
+// fromMonotonic converts microseconds of CLOCK_MONOTONIC, which setting the clock does not disturb.
+func fromMonotonic(micros uint64) time.Time {
+	var now unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
+		return time.Time{}
+	}
+	return time.Now().Add(time.Duration(micros)*time.Microsecond - time.Duration(now.Nano()))
+}

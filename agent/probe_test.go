@@ -1,0 +1,21 @@
+package agent
+
+import (
+	"net"
+	"testing"
+)
+
+func TestProbeTellsOpenFromRefused(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := uint32(silent.Addr().(*net.TCPAddr).Port)
+	if r := reach(t.Context(), "127.0.0.1", port, true); r.Address == "" || r.Error != "" || r.Refused {
+		t.Errorf("got %v, want a connection", r)
+	}
+	silent.Close()
+	if r := reach(t.Context(), "127.0.0.1", port, true); r.Address != "" || !r.Refused {
+		t.Errorf("got %v, want it refused", r)
+	}
+}

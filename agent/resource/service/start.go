@@ -1,0 +1,142 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+)
+
+// start starts the unit, or restarts it if it is outdated, and then starts its parts that are down. A unit that systemd is still
+// starting, or will restart by itself, is left to the proof.
+func (s *service) start(ctx context.Context, u host.Unit) error {
+	// Hash first, so that the next check notices changes made during the start.
+	now, err := starts.Hash(s.host, s.watched)
+	if err != nil {
+		return err
+	}
+	up, err := s.up(u)
+	if err != nil {
+		return err
+	}
+	why, err := s.outdated(u)
+	if err != nil {
+		return err
+	}
+	// The monitor must see how the last run ended before a new one hides it.
+	status, err := s.vitals.Look(ctx, s.want.Name)
+	if err != nil {
+		return err
+	}
+	if !up || why != "" {
+		failure := s.launch(ctx, u, up, s.vitals.Starting(s.want.Name, now, why != "" || status.Unstarted))
+		if status, err = s.vitals.Look(ctx, s.want.Name); err != nil {
+			return errors.Join(failure, err)
+		}
+		if slices.Contains(status.Down, s.want.Name) || failure != nil && !s.underway(ctx) {
+			return s.explain(ctx, s.want.Name, failure)
+		}
+		// Record it even if a part has failed, so that retries do not restart the parts that work.
+		if err := s.starts.Put(s.want.Name, now); err != nil {
+			return err
+		}
+	}
+	return s.revive(ctx, status.Down)
+}
+
+// launch has systemd start or restart the unit. changed says that its files are new to it.
+func (s *service) launch(ctx context.Context, u host.Unit, up, changed bool) error {
+	// Only a restart lifts the start limit that the previous files may have run into.
+	mended := changed && u.Active == "failed" && strings.HasSuffix(s.want.Name, ".service")
+	if !up && !mended {
+		return s.startUnit(ctx)
+	}
+	// Another resource may have changed a unit file.
+	if slices.ContainsFunc(s.want.RestartOn, isUnitFile) {
+		if err := s.host.Units.DaemonReload(ctx); err != nil {
+			return err
+		}
+	}
+	return s.host.Units.Restart(ctx, s.want.Name)
+}
+
+// underway reports whether systemd is still busy with the unit, which may outlast the wait for its job.
+func (s *service) underway(ctx context.Context) bool {
+	d, err := s.host.Units.Inspect(ctx, s.want.Name)
+	return err == nil && (d.Changing() || d.Queued)
+}
+
+// revive starts members of the unit's family. It takes a restart to start one that systemd calls active.
+func (s *service) revive(ctx context.Context, down []string) error {
+	if len(down) == 0 {
+		return nil
+	}
+	failures := make(map[string]error)
+	for _, unit := range down {
+		failures[unit] = s.host.Units.Restart(ctx, unit)
+	}
+	status, err := s.vitals.Look(ctx, s.want.Name)
+	if err != nil || len(status.Down) == 0 {
+		return err
+	}
+	return s.explain(ctx, status.Down[0], failures[status.Down[0]])
+}
+
+// explain returns why a unit did not start: in its own words if it ran, else in those of its job, whose error may be nil.
+func (s *service) explain(ctx context.Context, unit string, job error) error {
+	if f := s.vitals.Explain(ctx, unit); f != nil {
+		return f
+	}
+	if job != nil {
+		return job
+	}
+	return fmt.Errorf("%s is not running after its start: see its conditions, and Type=oneshot if it does its work and ends", unit)
+}
+
+// startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.
+func (s *service) startUnit(ctx context.Context) error {
+	behind, err := s.socketService(ctx)
+	if err == nil && behind != "" {
+		err = s.host.Units.Stop(ctx, behind)
+	}
+	if err != nil {
+		return err
+	}
+	if err = s.host.Units.Start(ctx, s.want.Name); err != nil {
+		err = s.retryStart(ctx, err)
+	}
+	if behind != "" {
+		err = errors.Join(err, s.host.Units.Start(ctx, behind))
+	}
+	return err
+}
+
+// socketService returns a socket's service if that is running, or "".
+func (s *service) socketService(ctx context.Context) (string, error) {
+	base, ok := strings.CutSuffix(s.want.Name, ".socket")
+	if !ok {
+		return "", nil
+	}
+	u, err := s.host.Units.Unit(ctx, base+".service")
+	if err != nil || !u.Runs() {
+		return "", err
+	}
+	return base + ".service", nil
+}
+
+// retryStart handles a failed start. The unit may require one that is listed later, so it is retried after the missing units are
+// written.
+func (s *service) retryStart(ctx context.Context, cause error) error {
+	if s.underway(ctx) {
+		return nil
+	}
+	wrote, err := s.peers.writeMissing(ctx)
+	if err != nil || !wrote {
+		return errors.Join(cause, err)
+	}
+	return s.host.Units.Start(ctx, s.want.Name)
+}

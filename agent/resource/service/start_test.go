@@ -1,0 +1,93 @@
+package service_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/agent/resource/service"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// ends are units of which one is left in a given state by a start whose job does not succeed.
+type ends struct {
+	*hosttest.Units
+	name, active, sub string
+}
+
+func (e ends) Start(ctx context.Context, name string) error {
+	return e.end(name, e.Units.Start(ctx, name))
+}
+
+func (e ends) Restart(ctx context.Context, name string) error {
+	return e.end(name, e.Units.Restart(ctx, name))
+}
+
+func (e ends) end(name string, err error) error {
+	if name != e.name {
+		return err
+	}
+	e.SetDetail(name, host.Detail{Unit: host.Unit{Load: "loaded", Active: e.active, Sub: e.sub}, Invocation: "abc", Result: "exit-code"})
+	return errors.New("the job did not succeed")
+}
+
+func TestFailedStartIsExplainedByItsJournal(t *testing.T) {
+	h, c, u := hosttest.New(t)
+	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive"})
+	h.Units = ends{u, unit, "failed", "failed"}
+	c.Answer("journalctl", `{"MESSAGE":"java: not found","_PID":"7"}`+"\n"+`{"MESSAGE":"Failed to start.","_PID":"1"}`)
+	s := &desired.State{
+		Machine: &agentv1.MachineComponent{Name: "zk-1"},
+		Pool:    &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: unit, Running: true}}},
+	}
+	got, _ := errors.AsType[*converge.Failure](service.New(s, &h)[1].Apply(t.Context()))
+	want := &converge.Failure{
+		Kind: agentv1.FailureKind_FAILURE_KIND_UNIT, Cause: "java: not found", Evidence: []string{"java: not found", "Failed to start."},
+		Next: "the agent starts it again, at least once a minute", Command: "provisionr logs zk-1 zookeeper",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestWhatSystemdIsStillStartingIsNoFailedStep(t *testing.T) {
+	for _, sub := range []string{"start", "auto-restart"} {
+		h, _, u := hosttest.New(t)
+		u.Set(unit, host.Unit{Load: "loaded", Active: "inactive"})
+		h.Units = ends{u, unit, "activating", sub}
+		r := resource(&h, &agentv1.Service{Name: unit, Running: true})
+		if err := r.Apply(t.Context()); err != nil {
+			t.Errorf("%s: got %v, want no error", sub, err)
+		}
+		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
+			t.Errorf("%s: got %q, %v, want no difference", sub, d.Text, err)
+		}
+	}
+}
+
+func TestFailedPartFailsTheStartAndIsRetriedAlone(t *testing.T) {
+	const part = "zookeeper@a.service"
+	h, _, u := hosttest.New(t)
+	u.SetDetail(unit, host.Detail{Unit: host.Unit{Load: "loaded", Active: "inactive"}, Parts: []string{part}, Wants: []string{part}})
+	u.Set(part, host.Unit{Load: "loaded", Active: "inactive"})
+	h.Units = ends{u, part, "failed", "failed"}
+	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
+	for range 2 {
+		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
+			t.Errorf("got %q, %v, want a difference", d.Text, err)
+		}
+		if f, ok := errors.AsType[*converge.Failure](r.Apply(t.Context())); !ok || f.Kind != agentv1.FailureKind_FAILURE_KIND_UNIT {
+			t.Errorf("got %v, want a failed unit", f)
+		}
+	}
+	if got, want := u.Log(), []string{"start " + unit, "restart " + part, "restart " + part}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,82 @@
+package agent
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/vitals"
+)
+
+// watched is what the watcher is set to: the resources' triggers, and the parts of listed units.
+type watched struct {
+	mu       sync.Mutex
+	triggers []converge.Trigger
+	parts    []string
+}
+
+// watchResources replaces the resources' triggers.
+func (a *Agent) watchResources(triggers []converge.Trigger) {
+	a.watched.mu.Lock()
+	defer a.watched.mu.Unlock()
+	a.watched.triggers = triggers
+	a.setWatcher()
+}
+
+// watchParts replaces the parts of listed units.
+func (a *Agent) watchParts(parts []string) {
+	a.watched.mu.Lock()
+	defer a.watched.mu.Unlock()
+	if slices.Equal(parts, a.watched.parts) {
+		return
+	}
+	a.watched.parts = parts
+	a.setWatcher()
+	a.vitals.Touch(parts...) // they may have changed before they were watched
+}
+
+func (a *Agent) setWatcher() {
+	if a.watcher == nil {
+		return
+	}
+	all := slices.Clone(a.watched.triggers)
+	for _, part := range a.watched.parts {
+		all = append(all, converge.Trigger{Kind: converge.OnUnit, Name: part})
+	}
+	a.watcher.Set(all)
+}
+
+// touch passes the watcher's events on.
+func (a *Agent) touch(triggers ...converge.Trigger) {
+	a.runner.Touch(triggers...)
+	for _, t := range triggers {
+		if t.Kind == converge.OnUnit {
+			a.vitals.Touch(t.Name)
+		}
+	}
+}
+
+// missed has everything looked at again, because events may have been lost.
+func (a *Agent) missed() {
+	a.runner.Missed()
+	if s := a.state.Load(); s != nil {
+		for _, want := range s.Pool.GetServices() {
+			a.vitals.Touch(want.GetName())
+		}
+	}
+}
+
+// unitChanged reacts to a new judgement of a listed unit.
+func (a *Agent) unitChanged(c vitals.Change) {
+	a.watchParts(c.Parts)
+	if c.Repair {
+		a.runner.Touch(converge.Trigger{Kind: converge.OnUnit, Name: c.Unit})
+	}
+	if a.settling.shake(c.Shaky) {
+		a.proofs.between(a.reporter.unsettled)
+	}
+	// Before the first run there is nothing to prove.
+	if a.lastRun.Load() != nil {
+		a.proofs.requestRound()
+	}
+}

@@ -1,0 +1,205 @@
+package vitals
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/host"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// journalLines is how many of a run's last lines are searched for the cause.
+	journalLines   = "100"
+	journalTimeout = 3 * time.Second
+	// lastWords is how long before the end of a run a line may have been written to explain it.
+	lastWords = 3 * time.Second
+)
+
+// Explain returns why a unit is down after the agent's attempt to start it, or nil if it did not get as far as running.
+func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	one := member{name: unit, life: m.lifeOf(unit)}
+	switch {
+	case !one.ended(true), one.Invocation == one.superseded:
+		return nil
+	case one.looping:
+		return m.describe(ctx, one, crashLoop)
+	}
+	return m.describe(ctx, one, cannotStart)
+}
+
+// describe puts a member's condition into words.
+func (m *Monitor) describe(ctx context.Context, one member, kind agentv1.FailureKind) *converge.Failure {
+	f := &converge.Failure{Kind: kind, Command: fmt.Sprintf("provisionr logs %s %s", m.machine, strings.TrimSuffix(one.name, ".service"))}
+	if kind == starting {
+		f.Cause, f.Next = one.name+" is still starting", "the agent waits for it"
+		if one.lies(true) {
+			f.Cause, f.Next = one.name+" is not running", "the agent starts it"
+		}
+		return f
+	}
+	why := m.lastCrash(ctx, one)
+	f.Cause, f.Evidence, f.Next = why.Cause, why.Evidence, "the agent starts it again, at least once a minute"
+	switch kind {
+	case crashLoop:
+		f.Cause, f.Next = "crash loop: "+f.Cause, "it is started again, and proven once it stays up"
+	case crashedOnce:
+		f.Next = "it is started again"
+	case jobFailed:
+		f.Next = "the machine stays in service; the next run that succeeds clears this"
+	}
+	return f
+}
+
+// lastCrash returns the cause and evidence of a member's last crash. While the cause differs only in numbers, it keeps the first
+// words, so that a repeated failure is not reported again.
+func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
+	run := one.crashed
+	if one.why != nil && one.explained == run.Invocation {
+		return one.why
+	}
+	entries := m.journal(ctx, run.Invocation)
+	why := &converge.Failure{Cause: cause(entries, run)}
+	for _, e := range entries {
+		why.Evidence = append(why.Evidence, e.text)
+	}
+	// A crash that happened between two looks has no known result, and says nothing new unless the program did.
+	unknown := why.Cause == endedSomehow
+	if one.why == nil || !unknown && digits.ReplaceAllString(why.Cause, "") != digits.ReplaceAllString(one.why.Cause, "") {
+		one.why = why
+	}
+	one.explained = run.Invocation
+	return one.why
+}
+
+// entry is a line of the journal.
+type entry struct {
+	text string
+	at   time.Duration
+	// own means that the unit wrote it, and not systemd.
+	own bool
+}
+
+// journal returns the last lines of a run, or none if they cannot be read (systemd.journal-fields(7)).
+func (m *Monitor) journal(ctx context.Context, invocation string) (entries []entry) {
+	if invocation == "" {
+		return nil
+	}
+	// The last lines may still be on their way. If this fails, those that have arrived must do.
+	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
+	r, _ := m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Timeout: journalTimeout, Args: []string{
+		"--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,_PID",
+		"_SYSTEMD_INVOCATION_ID=" + invocation, "+", "INVOCATION_ID=" + invocation,
+	}})
+	for line := range bytes.Lines(r.Stdout) {
+		var e struct {
+			Message json.RawMessage `json:"MESSAGE"`
+			PID     string          `json:"_PID"`
+			Micros  int64           `json:"__MONOTONIC_TIMESTAMP,string"`
+		}
+		if json.Unmarshal(line, &e) != nil {
+			continue
+		}
+		// A message with control characters, such as colours, is an array of bytes.
+		var text string
+		var raw []byte
+		if json.Unmarshal(e.Message, &text) != nil && json.Unmarshal(e.Message, &raw) == nil {
+			text = strings.ToValidUTF8(colours.ReplaceAllString(string(raw), ""), "?")
+		}
+		for part := range strings.Lines(text) {
+			if part = strings.TrimRight(part, " \t\r\n"); part != "" {
+				entries = append(entries, entry{part, time.Duration(e.Micros) * time.Microsecond, e.PID != "1"})
+			}
+		}
+	}
+	return entries
+}
+
+var (
+	digits  = regexp.MustCompile(`[0-9]+`)
+	colours = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+	// complaints match the lines that may be a cause, the most telling kind first.
+	complaints = []*regexp.Regexp{
+		regexp.MustCompile(`^(Caused by|panic): `),
+		regexp.MustCompile(`(?i)\b(unknown|unrecognized|invalid|denied|no such|not found|already in use|syntax error)\b`),
+		regexp.MustCompile(`(?i)\b(emerg|fatal|crit|critical|alert)\b`),
+		regexp.MustCompile(`(?i)(error|exception)\b`),
+	}
+	harmless = regexp.MustCompile(`\b(INFO|DEBUG|NOTICE|WARN|WARNING|[Ww]arning)\b|\[(info|notice|warn)\]|^\s+at `)
+	// prefix matches what loggers put before a message: everything up to a severity, then times and process IDs.
+	prefix = regexp.MustCompile(`^(Caused by: |.{0,60}?(\[(emerg|alert|crit|error)\]|\b(FATAL|ERROR|PANIC|CRITICAL|ALERT|LOG)[\]: ]))?` +
+		`([\s:]|\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+(Z|[+-][\d:]+| UTC| GMT)?\]?|[\[(]\d+[\])]|\d+#\d+:)*`)
+)
+
+// cause picks the line that best says why a run ended: the program's own words if it left any, else systemd's result.
+func cause(entries []entry, run host.Detail) string {
+	var lines []string
+	for _, e := range entries {
+		if e.own && entries[len(entries)-1].at-e.at <= lastWords {
+			lines = append(lines, e.text)
+		}
+	}
+	killed := run.Result == "oom-kill" || run.Result == "signal" || run.Result == "timeout" || run.Result == "watchdog"
+	if len(lines) == 0 || killed {
+		return result(run)
+	}
+	line := lines[len(lines)-1]
+	if i := complaint(lines); i >= 0 {
+		line = lines[i]
+	} else if run.Result == "success" || harmless.MatchString(line) {
+		return result(run)
+	}
+	return cmp.Or(prefix.ReplaceAllString(line, ""), line)
+}
+
+// complaint returns the index of the most telling line, or -1.
+func complaint(lines []string) int {
+	// Python ends a traceback with the exception, which is the first line that is not indented.
+	for i, line := range slices.Backward(lines) {
+		if strings.HasPrefix(line, "Traceback (most recent call last)") {
+			if n := slices.IndexFunc(lines[i+1:], func(l string) bool { return l[0] != ' ' }); n >= 0 {
+				return i + 1 + n
+			}
+		}
+	}
+	for _, kind := range complaints {
+		if i := slices.IndexFunc(lines, func(l string) bool { return kind.MatchString(l) && !harmless.MatchString(l) }); i >= 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+const endedSomehow = "it ended by itself"
+
+// result puts systemd's result of a run into words (systemd.exec(5), $SERVICE_RESULT).
+func result(run host.Detail) string {
+	switch {
+	case run.Result == "oom-kill":
+		return "killed by the OOM killer"
+	case run.Result == "timeout":
+		return "killed by systemd after a timeout"
+	case run.Result == "signal", run.Result == "core-dump":
+		return fmt.Sprintf("killed by signal %d (%s)", run.Status, syscall.Signal(run.Status))
+	case run.Status != 0:
+		return fmt.Sprintf("exited with status %d", run.Status)
+	case run.Result != "success" && run.Result != "":
+		return "failed with result " + run.Result
+	case run.Detached != "":
+		return "its daemon is gone, although systemd calls the unit active"
+	case run.Exited:
+		return "it ended without a failure: a unit that does its work and ends needs Type=oneshot"
+	}
+	return endedSomehow
+}

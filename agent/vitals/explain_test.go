@@ -1,0 +1,40 @@
+package vitals
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+)
+
+func TestCauseIsTheProgramsOwnLine(t *testing.T) {
+	for _, c := range []struct{ output, result, want string }{
+		{
+			"2026/01/02 03:04:05 [emerg] 71#71: unknown directive \"lisen\" in /etc/nginx/a.conf:2\nnginx: configuration file test failed",
+			"exit-code", `unknown directive "lisen" in /etc/nginx/a.conf:2`,
+		},
+		{"nginx: [emerg] bind() to 0.0.0.0:80 failed\nnginx: giving up", "exit-code", "bind() to 0.0.0.0:80 failed"},
+		{
+			"Error: pg_ctl start exited with status 1:\n2026-01-02 03:04:05.678 GMT [71] LOG:  unrecognized configuration parameter \"x\"\n" +
+				"2026-01-02 03:04:05.678 GMT [71] FATAL:  configuration file contains errors",
+			"protocol", `unrecognized configuration parameter "x"`,
+		},
+		{"Traceback (most recent call last):\n  File \"a\", line 1\n    raise Error\nKeyError: 'port'", "exit-code", "KeyError: 'port'"},
+		{"Exception in thread \"main\" Oops\n\tat a.B(B.java:1)\nCaused by: java.net.BindException: no", "exit-code", "java.net.BindException: no"},
+		{"WARN unknown option x\n2026-01-02T03:04:05Z ERROR no database\nbye", "exit-code", "no database"},
+		{"2026/01/02 03:04:05 cannot start", "exit-code", "cannot start"},
+		{"INFO listening", "exit-code", "exited with status 1"},
+		{"", "exit-code", "exited with status 1"},
+		{"GET /a: not found", "oom-kill", "killed by the OOM killer"},
+	} {
+		entries := []entry{{text: "error: long ago", own: true}}
+		for line := range strings.Lines(c.output) {
+			entries = append(entries, entry{strings.TrimSuffix(line, "\n"), time.Hour, true})
+		}
+		entries = append(entries, entry{text: "app.service: Failed with an error.", at: time.Hour})
+		if got := cause(entries, host.Detail{Result: c.result, Status: 1}); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}

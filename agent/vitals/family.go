@@ -1,0 +1,233 @@
+package vitals
+
+import (
+	"context"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/host"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	// maxFamily bounds the units that are followed for one listed unit. Further ones are ignored.
+	maxFamily = 256
+	// pollEvery is the interval of looks at a unit whose daemon can die without a signal from systemd.
+	pollEvery = 10 * time.Second
+)
+
+// role says what is expected of a member of a family.
+type role int
+
+const (
+	// optional units may be in any state: nothing starts them, or the manifest has an entry of their own.
+	optional role = iota
+	// wanted units must run.
+	wanted
+	// onDemand units are started by a socket, and may rest.
+	onDemand
+	// job units are started by a timer or path.
+	job
+)
+
+type member struct {
+	name string
+	role role
+	*life
+}
+
+// Status is the judgement of a listed unit and its parts.
+type Status struct {
+	// Failure is the gravest thing that is wrong, or nil.
+	Failure *converge.Failure
+	// Shaky means that nothing fails, but that a unit is down or has only just come up.
+	Shaky bool
+	// Serves means that stopping the unit would interrupt something.
+	Serves bool
+	// Unstarted means that the unit itself has never been started.
+	Unstarted bool
+	// Down lists the units that should run and that systemd will not start. It may include the listed one.
+	Down []string
+	// parts are the other members. due is when the judgement may change without a signal, or zero.
+	parts []string
+	due   time.Time
+}
+
+// gather looks at a unit and, if it is active, at its parts and theirs. The listed unit comes first.
+func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]member, error) {
+	family, owners := []member{{name: name}}, map[string]member{}
+	for i := 0; i < len(family); i++ {
+		one := &family[i]
+		d, err := m.host.Units.Inspect(ctx, one.name)
+		if err != nil {
+			return nil, err
+		}
+		one.role, one.life = m.roleOf(one.name, d, owners[one.name]), m.lifeOf(one.name)
+		// A listed part is observed for its own entry, so that its history has one reading.
+		if i == 0 || one.role != optional || !m.listed[one.name].GetRunning() {
+			one.observe(d, one.role == wanted, now)
+		}
+		owner := *one
+		if owner.role != wanted || !d.Runs() {
+			continue
+		}
+		for _, part := range partsOf(owner.name, d) {
+			if _, seen := owners[part]; !seen && part != name && len(family) < maxFamily {
+				owners[part], family = owner, append(family, member{name: part})
+			}
+		}
+	}
+	return family, nil
+}
+
+// partsOf returns the units that count as the given one. Of what a target wants, other targets and mounts are its environment.
+func partsOf(name string, d host.Detail) []string {
+	parts := slices.Concat(d.Parts, d.Triggers)
+	for _, want := range d.Wants {
+		if path.Ext(name) == ".target" && slices.Contains([]string{".service", ".socket", ".timer", ".path"}, path.Ext(want)) {
+			parts = append(parts, want)
+		}
+	}
+	slices.Sort(parts)
+	return parts
+}
+
+// roleOf returns a unit's role. The owner is the member that it is a part of, and zero for the listed unit.
+func (m *Monitor) roleOf(name string, d host.Detail, owner member) role {
+	if owner.life == nil {
+		if d.Oneshot && !d.Remains && m.scheduled(name) {
+			return job
+		}
+		return wanted
+	}
+	entry, triggered := m.listed[name], slices.Contains(owner.Triggers, name)
+	switch {
+	case entry.GetRunning(), d.Load != "loaded":
+		return optional
+	case triggered && path.Ext(owner.name) == ".socket":
+		return onDemand
+	case triggered:
+		return job
+	case entry != nil, d.Skipped:
+		return optional
+	case slices.Contains(owner.Wants, name), d.File == "enabled" && !d.Ended():
+		return wanted
+	}
+	return optional
+}
+
+// scheduled reports whether a listed timer or path starts the service.
+func (m *Monitor) scheduled(service string) bool {
+	base := service[:len(service)-len(path.Ext(service))]
+	return m.listed[base+".timer"].GetRunning() || m.listed[base+".path"].GetRunning()
+}
+
+// judge sums up a family.
+func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Status {
+	root := family[0]
+	s := Status{Serves: serves(family), Unstarted: root.Active == "inactive" && root.Invocation == ""}
+	for i, one := range family {
+		if i > 0 {
+			s.parts = append(s.parts, one.name)
+		}
+		if one.role == optional {
+			continue
+		}
+		if one.role != job && one.lies(one.role == wanted) {
+			s.Down = append(s.Down, one.name)
+		}
+		kind, until := one.condition(now)
+		if kind == fine && !until.IsZero() {
+			s.Shaky = true
+		}
+		if kind != fine && (s.Failure == nil || Graver(kind, s.Failure.Kind)) {
+			s.Failure = m.describe(ctx, one, kind)
+		}
+		s.due = earliest(s.due, until)
+		if one.Populated && one.Sub == "exited" {
+			s.due = earliest(s.due, now.Add(pollEvery))
+		}
+	}
+	s.Shaky = s.Shaky && (s.Failure == nil || s.Failure.Kind == jobFailed)
+	return s
+}
+
+const (
+	fine      = agentv1.FailureKind_FAILURE_KIND_UNSPECIFIED
+	jobFailed = agentv1.FailureKind_FAILURE_KIND_JOB
+	starting  = agentv1.FailureKind_FAILURE_KIND_STARTING
+	// A unit that is down after one crash may well come back, so that gets the patience that a failed step gets.
+	crashedOnce = agentv1.FailureKind_FAILURE_KIND_STEP
+	cannotStart = agentv1.FailureKind_FAILURE_KIND_UNIT
+	crashLoop   = agentv1.FailureKind_FAILURE_KIND_CRASH_LOOP
+)
+
+// Graver reports whether a failure of kind a outranks one of kind b.
+func Graver(a, b agentv1.FailureKind) bool {
+	order := []agentv1.FailureKind{jobFailed, starting, fine, crashedOnce, agentv1.FailureKind_FAILURE_KIND_CONTESTED, cannotStart, crashLoop}
+	return slices.Index(order, a) > slices.Index(order, b)
+}
+
+// condition returns what is wrong with a member, and when time alone will change that. One that is fine only until then is shaky.
+func (m member) condition(now time.Time) (kind agentv1.FailureKind, until time.Time) {
+	switch {
+	case m.role == job:
+		return m.jobCondition(now)
+	case m.looping && m.runs():
+		return crashLoop, m.recovers()
+	case m.looping:
+		return crashLoop, time.Time{}
+	case m.runs() && now.Before(m.up.Add(Steady)) && (m.role == wanted || m.streak > 0):
+		return fine, m.up.Add(Steady)
+	case m.runs(), m.rests(m.role == wanted), m.Working():
+		return fine, time.Time{}
+	case now.Before(m.down.Add(grace)):
+		return fine, m.down.Add(grace)
+	case m.ended(m.role == wanted):
+		return crashedOnce, time.Time{}
+	}
+	return starting, time.Time{}
+}
+
+// jobCondition keeps a failure until a later run has succeeded, or has turned out to be a service that keeps running.
+func (m member) jobCondition(now time.Time) (kind agentv1.FailureKind, until time.Time) {
+	switch {
+	case m.streak == 0:
+		return fine, time.Time{}
+	case !m.runs():
+		return jobFailed, time.Time{}
+	case !m.Oneshot && now.Before(m.up.Add(longRun)):
+		return jobFailed, m.up.Add(longRun)
+	}
+	return fine, time.Time{}
+}
+
+// serves reports whether any member that does work of its own is up. A wrapper does none, unless it has no parts that should run.
+func serves(family []member) bool {
+	root, parts := family[0], family[1:]
+	if !root.runs() {
+		return false
+	}
+	if slices.ContainsFunc(parts, func(p member) bool { return p.runs() && !p.looping && !p.wraps() }) {
+		return true
+	}
+	lacking := slices.ContainsFunc(parts, func(p member) bool {
+		return p.role != optional && p.role != job && (p.looping || !p.runs() && !p.rests(p.role == wanted))
+	})
+	return !root.looping && !(root.wraps() && lacking)
+}
+
+// wraps reports whether an active unit has no process of its own.
+func (m member) wraps() bool {
+	return path.Ext(m.name) != ".service" || m.Sub == "exited" && !m.Populated
+}
+
+// earliest ignores a zero time.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
