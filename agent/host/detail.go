@@ -1,9 +1,9 @@
 package host
 
 import (
+	"bytes"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -72,11 +72,18 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 		d.Triggers = p.list("Triggers")
 	}
 	if start, _ := p["ExecStart"].([][]any); len(start) > 0 && d.Remains && (d.Oneshot || p["Type"] == "forking") {
-		tasks := p.number("TasksCurrent")
 		d.Detached = fmt.Sprint(start[0][1])
-		d.Populated = d.Sub == "running" || tasks > 0 && tasks != math.MaxUint64
+		d.Populated = d.Sub == "running" || s.populated(p.text("ControlGroup"))
 	}
 	return d, nil
+}
+
+// populated reports whether a control group has processes. The second path is that of the hybrid hierarchy (cgroups(7)).
+func (s *Systemd) populated(group string) bool {
+	return group != "" && slices.ContainsFunc([]string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"}, func(root string) bool {
+		events, err := s.host.ReadFile(root + group + "/cgroup.events")
+		return err == nil && bytes.Contains(events, []byte("populated 1"))
+	})
 }
 
 // values are a unit's properties. One that its type or an older systemd lacks reads as zero.

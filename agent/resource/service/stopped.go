@@ -7,25 +7,35 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/vitals"
 )
 
 // Down implements converge.Service.
-func (s *service) Down(ctx context.Context) bool {
+func (s *service) Down(ctx context.Context) bool { return s.firstDown(ctx) != "" }
+
+// firstDown returns the unit itself or a part of it that is known to need a start, or "".
+func (s *service) firstDown(ctx context.Context) string {
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
-	if err != nil || !s.want.Running || host.IsTemplate(s.want.Name) {
-		return false
+	if err != nil || !vitals.Followed(s.want) {
+		return ""
 	}
-	up, err := s.up(u)
-	return err == nil && !up
+	if up, err := s.up(u); err == nil && !up {
+		return s.want.Name
+	}
+	if down, err := s.vitals.Down(ctx, s.want.Name); err == nil && len(down) > 0 {
+		return down[0]
+	}
+	return ""
 }
 
 // Crashed implements converge.Service. A unit that was stopped looks like one whose program has ended, so the journal decides: systemd
 // logs every job, and its own restarts are not of type stop.
 func (s *service) Crashed(ctx context.Context, since time.Time) bool {
-	if !s.Down(ctx) {
+	unit := s.firstDown(ctx)
+	if unit == "" {
 		return false
 	}
-	args := []string{"--boot", "--quiet", "--lines", "1", "--output", "cat", "_PID=1", "UNIT=" + s.want.Name, "JOB_TYPE=stop"}
+	args := []string{"--boot", "--quiet", "--lines", "1", "--output", "cat", "_PID=1", "UNIT=" + unit, "JOB_TYPE=stop"}
 	if !since.IsZero() {
 		args = append(args, "--since", fmt.Sprintf("@%d.%06d", since.Unix(), since.Nanosecond()/1000))
 	}
@@ -35,8 +45,8 @@ func (s *service) Crashed(ctx context.Context, since time.Time) bool {
 
 // Opponent implements converge.Opposed. systemd does not record who asked for a job.
 func (s *service) Opponent(ctx context.Context) string {
-	if s.Down(ctx) {
-		return "something that stops " + s.want.Name
+	if unit := s.firstDown(ctx); unit != "" {
+		return "something that stops " + unit
 	}
 	return ""
 }
