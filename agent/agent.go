@@ -129,6 +129,8 @@ type Agent struct {
 
 	state   atomic.Pointer[desired.State]
 	lastRun atomic.Pointer[converge.Run]
+	// applied is the state that lastRun is of.
+	applied atomic.Pointer[desired.State]
 	// linked is signalled when a session starts.
 	linked chan struct{}
 	// ending is closed when the agent shuts down.
@@ -351,6 +353,8 @@ func (a *Agent) connected(server string) {
 // handleRun reports a finished run and schedules proofs.
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
+	s, _ := r.Epoch.(*desired.State)
+	a.applied.Store(s)
 	a.status.recordRun(r)
 	a.resources.recordRun(r.Run)
 	a.reporter.done(r)
@@ -362,7 +366,7 @@ func (a *Agent) handleRun(r converge.Report) {
 	}
 	// A resource that recovered by itself is not listed in r.Changes.
 	recovered := before != nil && before.Err() != nil && r.Run.Err() == nil
-	if s, ok := r.Epoch.(*desired.State); ok && (r.First || recovered) && r.Run.Err() == nil {
+	if s != nil && (r.First || recovered) && r.Run.Err() == nil {
 		if err := a.secrets.Prune(s); err != nil {
 			a.config.Logger.Warn("cannot remove old secrets", "error", err)
 		}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"slices"
 	"sync"
 
@@ -75,8 +76,8 @@ func (a *Agent) unitChanged(c vitals.Change) {
 	if a.settling.shake(c.Shaky) {
 		a.proofs.between(a.reporter.unsettled)
 	}
-	// Before the first run there is nothing to prove.
-	if a.lastRun.Load() != nil {
+	// Proofs of a state that is half applied would fail for no reason, and a round follows its first run. Only bad news cannot wait.
+	if applied := a.applied.Load(); applied != nil && (c.Fails || bytes.Equal(applied.Hash, a.state.Load().Hash)) {
 		a.proofs.requestRound()
 	}
 }

@@ -42,7 +42,7 @@ type member struct {
 type Status struct {
 	// Failure is the gravest thing that is wrong, or nil.
 	Failure *converge.Failure
-	// Shaky means that nothing fails, but that a unit is down or has only just come up.
+	// Shaky means that a unit has only just gone down or come up, so that it is too early to judge it.
 	Shaky bool
 	// Serves means that stopping the unit would interrupt something.
 	Serves bool
@@ -55,7 +55,7 @@ type Status struct {
 	due   time.Time
 }
 
-// gather looks at a unit and, if it is active, at its parts and theirs. The listed unit comes first.
+// gather looks at a unit, its parts and theirs. The listed unit comes first.
 func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]member, error) {
 	family, owners := []member{{name: name}}, map[string]member{}
 	for i := 0; i < len(family); i++ {
@@ -70,7 +70,8 @@ func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]mem
 			one.observe(d, one.role == wanted, now)
 		}
 		owner := *one
-		if owner.role != wanted || !d.Runs() {
+		// While systemd is at work on a unit, it also sees to its parts.
+		if owner.role != wanted || d.Changing() || d.Queued {
 			continue
 		}
 		for _, part := range partsOf(owner.name, d) {

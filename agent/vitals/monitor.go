@@ -30,6 +30,8 @@ type Change struct {
 	Unit string
 	// Repair means that the unit has members that must be started.
 	Repair bool
+	// Fails means that it has been started and has a failure.
+	Fails bool
 	// Shaky and Parts are about all listed units.
 	Shaky bool
 	Parts []string
@@ -178,6 +180,9 @@ func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 	}
 	m.saveDaemons(family)
 	is, was := m.judge(ctx, family, now), m.last[name]
+	if failed := was.Failure != nil && was.Failure.Kind != jobFailed && !was.Unstarted; failed && is.Shaky {
+		is.Failure = m.describe(ctx, family[0], starting) // a failure does not end before the unit is steady
+	}
 	if !Followed(m.listed[name]) {
 		return is, nil
 	}
@@ -189,7 +194,8 @@ func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 }
 
 func (m *Monitor) announce(name string) {
-	c := Change{Unit: name, Repair: len(m.last[name].Down) > 0}
+	is := m.last[name]
+	c := Change{Unit: name, Repair: len(is.Down) > 0, Fails: is.Failure != nil && !is.Unstarted}
 	for _, s := range m.last {
 		c.Shaky, c.Parts = c.Shaky || s.Shaky, append(c.Parts, s.parts...)
 	}

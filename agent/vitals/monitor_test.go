@@ -189,6 +189,7 @@ func TestChangedFilesEndALoop(t *testing.T) {
 			m.Errorf("got %q, want %q", got, want)
 		}
 		m.deploy("good")
+		m.after(0, starting)
 		if m.after(vitals.Steady, fine).Shaky {
 			m.Error("it is still shaky")
 		}

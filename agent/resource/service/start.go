@@ -38,7 +38,7 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 			return errors.Join(failure, err)
 		}
 		if slices.Contains(status.Down, s.want.Name) || failure != nil && !s.underway(ctx) {
-			return s.explain(ctx, s.want.Name, failure)
+			return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
 		}
 		// Record it even if a part has failed, so that retries do not restart the parts that work.
 		if err := s.starts.Put(s.want.Name, now); err != nil {
@@ -83,18 +83,20 @@ func (s *service) revive(ctx context.Context, down []string) error {
 	if err != nil || len(status.Down) == 0 {
 		return err
 	}
-	return s.explain(ctx, status.Down[0], failures[status.Down[0]])
+	return s.explain(ctx, status.Down, failures[status.Down[0]])
 }
 
-// explain returns why a unit did not start: in its own words if it ran, else in those of its job, whose error may be nil.
-func (s *service) explain(ctx context.Context, unit string, job error) error {
-	if f := s.vitals.Explain(ctx, unit); f != nil {
-		return f
+// explain returns why units did not start: in the words of the first that ran, else in those of the job, whose error may be nil.
+func (s *service) explain(ctx context.Context, units []string, job error) error {
+	for _, unit := range units {
+		if f := s.vitals.Explain(ctx, unit); f != nil {
+			return f
+		}
 	}
 	if job != nil {
 		return job
 	}
-	return fmt.Errorf("%s is not running after its start: see its conditions, and Type=oneshot if it does its work and ends", unit)
+	return fmt.Errorf("%s is not running after its start: see its conditions, and Type=oneshot if it does its work and ends", units[0])
 }
 
 // startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.
