@@ -120,7 +120,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
 		Firewall: reconcile.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
-		MayReboot: reconcile.MayReboot, RebootTimeout: reconcile.RebootDeadline, VpnNodes: desired.VpnNodes,
+		RebootTimeout: reconcile.RebootDeadline, VpnNodes: desired.VpnNodes,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
@@ -154,7 +154,7 @@ func (s *Server) bootHandler() (http.Handler, error) {
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	loop, err := reconcile.New(reconcile.Config{
 		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
-		Agents: s.fleet, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
+		Agents: s.fleet, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {
 		return err

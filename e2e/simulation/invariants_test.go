@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/seal"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -95,7 +96,7 @@ func (w *world) converged() error {
 
 func (w *world) poolsConverged(s *state.Snapshot) (err error) {
 	for name, p := range w.pools {
-		if status := state.PoolStatus(s, s.Pool(name)); status.GetState() != "ready" || int(status.GetReady()) != p.size {
+		if status := poolview.Of(s, s.Pool(name)).Status(); status.GetState() != "ready" || int(status.GetReady()) != p.size {
 			err = errors.Join(err, fmt.Errorf("pool %s of size %d: %v; rollout %v", name, p.size, status, s.Pool(name).GetRollout()))
 		}
 	}

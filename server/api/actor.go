@@ -49,8 +49,8 @@ func (a *Actor) Scale(ctx context.Context, who *provisionrv1.Caller, id, pool st
 	return err
 }
 
-// Apply applies a manifest and returns its pools.
-func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifest string) (pools []string, err error) {
+// Apply applies a manifest and returns the generation of each of its pools.
+func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifest string) (generations map[string]uint64, err error) {
 	if ctx, err = a.as(ctx, who); err != nil {
 		return nil, err
 	}
@@ -58,13 +58,14 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range objects {
-		if p := o.GetPool(); p != nil {
-			pools = append(pools, p.GetMetadata().GetName())
+	resp, err := (&manifestService{base: a.base}).Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID(id)})
+	generations = map[string]uint64{}
+	for _, c := range resp.GetChanges() {
+		if c.GetGeneration() != 0 {
+			generations[c.GetName()] = c.GetGeneration()
 		}
 	}
-	_, err = (&manifestService{base: a.base}).Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID(id)})
-	return pools, err
+	return generations, err
 }
 
 // Remove takes a machine out of its pool and shrinks the pool by one.

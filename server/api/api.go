@@ -139,8 +139,6 @@ type Config struct {
 	AgentProgram func(goarch string) []byte
 	// RebootTimeout is how long a machine may take to boot again. Default: 10 minutes.
 	RebootTimeout time.Duration
-	// MayReboot returns an error if a machine may not reboot now.
-	MayReboot func(s *state.Snapshot, m *provisionrv1.Machine) error
 	// VpnNodes returns the nodes that a VpnPeer connects to. Those with Via are routed through that machine. Default: none.
 	VpnNodes func(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode
 	// Records lists the DNS records that the servers serve at a snapshot.
@@ -218,7 +216,7 @@ func (c *Config) missing() []string {
 		"Authority": c.Authority == nil, "Raft": c.Raft == nil, "Archive": c.Archive == nil, "Agents": c.Agents == nil,
 		"Consoles": c.Consoles == nil, "Providers": c.Providers == nil, "Seed": c.Seed == nil, "Adoption": c.Adoption == nil,
 		"Future": c.Future == nil, "Preview": c.Preview == nil, "AgentProgram": c.AgentProgram == nil,
-		"MayReboot": c.MayReboot == nil, "Records": c.Records == nil, "Logger": c.Logger == nil,
+		"Records": c.Records == nil, "Logger": c.Logger == nil,
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(unset)), func(field string) bool { return !unset[field] })
 }

@@ -3,11 +3,12 @@ package api
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -32,11 +33,11 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	for _, o := range req.Objects {
-		if o.GetPool() == nil {
+	for _, c := range resp.Changes {
+		if c.GetGeneration() == 0 {
 			continue
 		}
-		machines, err := s.awaitPool(ctx, spec.Name(o))
+		machines, err := s.awaitPool(ctx, c.GetName(), c.GetGeneration())
 		if err != nil {
 			return nil, err
 		}
@@ -45,8 +46,20 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 	return resp, nil
 }
 
-// awaitPool returns a pool's proven machines, by slot, once the pool is ready.
-func (b *base) awaitPool(ctx context.Context, name string) ([]*provisionrv1.Machine, error) {
+// generationOf returns the newest generation that has the spec of an applied pool. That need not be the current one: the request may be a
+// repetition, or have been overtaken already.
+func generationOf(s *state.Snapshot, applied *provisionrv1.Pool) uint64 {
+	name := applied.GetMetadata().GetName()
+	for _, r := range slices.Backward(slices.Collect(s.Revisions(name))) {
+		if state.SameForMachines(r.GetSpec(), applied.GetSpec()) {
+			return r.GetGeneration()
+		}
+	}
+	return s.Pool(name).GetMetadata().GetGeneration()
+}
+
+// awaitPool returns a pool's proven machines, by slot, once the pool is ready with a generation.
+func (b *base) awaitPool(ctx context.Context, name string, generation uint64) ([]*provisionrv1.Machine, error) {
 	for {
 		changed := b.State.Watch(b.pools.tables...)
 		snapshot := b.State.Read()
@@ -54,12 +67,13 @@ func (b *base) awaitPool(ctx context.Context, name string) ([]*provisionrv1.Mach
 		if pool == nil || pool.GetMetadata().GetDeleted() != nil {
 			return nil, errs.New(errs.Conflict, "pool %s was applied, but then deleted", name)
 		}
-		status := state.PoolStatus(snapshot, pool)
-		if status.GetState() == state.PoolReady {
-			return provenHolders(snapshot, pool), nil
+		view := poolview.Of(snapshot, pool)
+		obstacle, final := view.Await(generation)
+		if obstacle == "" {
+			return provenHolders(view, pool), nil
 		}
-		kind := errs.Conflict
-		if pool.GetRollout().GetHalted() == "" {
+		kind, hint := errs.Conflict, ""
+		if !final {
 			switch err := next(ctx, changed); {
 			case err == nil:
 				continue
@@ -68,16 +82,17 @@ func (b *base) awaitPool(ctx context.Context, name string) ([]*provisionrv1.Mach
 			default:
 				kind = errs.Unavailable // This server is stopping, or the caller has left.
 			}
+			hint = "; repeat the request to wait again"
 		}
-		return nil, errs.New(kind, "pool %s was applied, but is not ready: %s", name, status.GetMessage()).
-			WithHint("see `provisionr rollout status %s`; repeat the request to wait again", name)
+		return nil, errs.New(kind, "pool %s was applied, but is not ready: %s", name, obstacle).
+			WithHint("see `provisionr rollout status %s`%s", name, hint)
 	}
 }
 
-func provenHolders(snapshot *state.Snapshot, pool *provisionrv1.Pool) (machines []*provisionrv1.Machine) {
-	for slot := range snapshot.SlotsOf(pool.GetMetadata().GetName()) {
-		if m := snapshot.Machine(slot.GetHolder()); state.Stays(pool, slot.GetIndex()) && state.Proven(snapshot, pool, m) {
-			machines = append(machines, m)
+func provenHolders(view *poolview.Pool, pool *provisionrv1.Pool) (machines []*provisionrv1.Machine) {
+	for slot := range view.Slots() {
+		if slot.UpToDate && state.Stays(pool, slot.Index) {
+			machines = append(machines, slot.Holder)
 		}
 	}
 	return machines

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -45,32 +44,8 @@ func fanOut(machines []*provisionrv1.Machine, f func(*provisionrv1.Machine)) {
 	}
 }
 
-// failures collects the errors of a fan-out.
-type failures struct {
-	mu    sync.Mutex
-	names []string
-	first error
-}
-
-func (f *failures) add(name string, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.names = append(f.names, name)
-	if f.first == nil {
-		f.first = err
-	}
-}
-
 // maxNamed bounds how many machines, or other things, an error names.
 const maxNamed = 10
-
-func (f *failures) err(verb string) error {
-	if len(f.names) == 0 {
-		return nil
-	}
-	slices.Sort(f.names)
-	return errs.New(errs.KindOf(f.first), "cannot %s %s: %w", verb, few(f.names), f.first)
-}
 
 // living reports whether a machine may have an agent.
 func living(m *provisionrv1.Machine) bool {

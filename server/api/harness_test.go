@@ -51,13 +51,11 @@ type cluster struct {
 	clouds    fakeClouds
 	removed   []string
 	// seed is what machines are told of the servers.
-	seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
-	// mayNotReboot is why no machine may.
-	mayNotReboot error
-	url          string
-	addr         string
-	config       Config
-	stop         func()
+	seed   func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
+	url    string
+	addr   string
+	config Config
+	stop   func()
 	// fault is what keeps the server from writing, behind what keeps it from knowing the newest state.
 	fault, behind error
 }
@@ -185,7 +183,7 @@ func newCluster(t *testing.T) *cluster {
 		ZoneKeys:  fakeZoneKeys{},
 		Providers: &c.clouds, Adoption: anyAdoption, Firewall: anyFirewall,
 		Seed:   func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
-		Future: c.future, Preview: preview, AgentProgram: agentProgram, MayReboot: c.mayReboot,
+		Future: c.future, Preview: preview, AgentProgram: agentProgram,
 		Fault:   func() error { return c.fault },
 		Version: "v0", Logger: logger,
 	})

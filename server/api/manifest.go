@@ -57,6 +57,11 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if req.Wait.AsDuration() != 0 {
 		return s.applyAndWait(ctx, req)
 	}
+	return s.apply(ctx, req, nil)
+}
+
+// apply commits a request. undo is set if it rolls a pool back.
+func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequest, undo *provisionrv1.Undo) (*provisionrv1.ApplyResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
@@ -72,6 +77,9 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 		return nil, err
 	}
 	cmd := applyObjects(snapshot, req.Objects)
+	if snapshot.FeatureLevel() >= state.LevelFailures {
+		cmd.Undo = undo
+	}
 	after, refused := s.Future(auth.CallerOf(ctx), cmd)
 	if refused != nil {
 		// Propose it anyway, so that a repeated request gets its original result.
@@ -87,6 +95,11 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: cmd}})
 	if err != nil {
 		return nil, err
+	}
+	for i, o := range objects {
+		if o.GetPool() != nil {
+			changes[i].Generation = generationOf(s.State.Read(), after.Pool(spec.Name(o)))
+		}
 	}
 	return &provisionrv1.ApplyResponse{Changes: changes, Version: version}, nil
 }

@@ -45,8 +45,6 @@ func preview(s *state.Snapshot, id string) (*agentv1.Preview, error) {
 	return (&desired.Compiler{Newest: true}).Preview(s, id)
 }
 
-func (c *cluster) mayReboot(*state.Snapshot, *provisionrv1.Machine) error { return c.mayNotReboot }
-
 // newAgent is the hash of the agent that the servers hold.
 var newAgent = bytes.Repeat([]byte{7}, 32)
 
@@ -278,7 +276,7 @@ func TestUpgradeThatIsTakenBack(t *testing.T) {
 	id := c.running("web", 1)
 	say := func(why string) {
 		_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
-			Id: id, Events: []*provisionrv1.Event{{Machine: id, Reason: "ResourceFailed", Message: "agent/upgrade cannot be brought to its desired state: " + why}},
+			Id: id, Events: []*provisionrv1.Event{{Machine: id, Reason: "ResourceFailed", Failure: &provisionrv1.Failure{Subject: "agent/upgrade", Cause: why}}},
 		}}})
 		c.ok(err)
 	}
@@ -315,11 +313,6 @@ func TestRebootMachine(t *testing.T) {
 		t.Errorf("a machine that nobody can tell: %v", err)
 	}
 	c.agents.connected[id] = true
-	c.mayNotReboot = errs.New(errs.Conflict, "too many are away")
-	if err := reboot(""); !errs.Is(err, errs.Conflict) || err.Error() != "too many are away" || asked != nil {
-		t.Errorf("beyond the budget: %v", err)
-	}
-	c.mayNotReboot = nil
 	c.ok(reboot(""))
 	if asked.GetBootId() != "b1" || asked.GetReason() != "asked for by operator" {
 		t.Errorf("asked for %v", asked)

@@ -2,11 +2,14 @@ package api
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/reach"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -53,7 +56,7 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 func withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
 	return &provisionrv1.Pool{
 		ApiVersion: p.ApiVersion, Kind: p.Kind, Metadata: p.Metadata, Spec: p.Spec,
-		Status: state.PoolStatus(snapshot, p), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet,
+		Status: poolview.Of(snapshot, p).Status(), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet,
 	}
 }
 
@@ -72,22 +75,27 @@ func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProo
 	if err != nil {
 		return nil, err
 	}
-	return proofs(snapshot, req.Pool)
+	connected, complete := s.Agents.Connected()
+	return proofs(snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
+		if complete && !connected[observer.GetMetadata().GetName()] {
+			return poolview.NotConnected(observer)
+		}
+		return ""
+	})
 }
 
-func proofs(snapshot *state.Snapshot, pool string) (*provisionrv1.ListProofsResponse, error) {
+// proofs returns the proofs about a pool's machines. For absent, see [poolview.Proofs].
+func proofs(snapshot *state.Snapshot, pool string, absent func(*provisionrv1.Machine) string) (*provisionrv1.ListProofsResponse, error) {
 	if snapshot.Pool(pool) == nil {
 		return nil, notFound("pool", pool)
 	}
 	resp := &provisionrv1.ListProofsResponse{Version: snapshot.Version()}
 	for m := range snapshot.MachinesOf(pool) {
-		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
-			continue
+		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
+			continue // Nothing is assumed of it any more.
 		}
 		resp.Machines = append(resp.Machines, m)
-		for p := range snapshot.Proofs(m.GetMetadata().GetName()) {
-			resp.Proofs = append(resp.Proofs, p)
-		}
+		resp.Proofs = append(resp.Proofs, poolview.Proofs(snapshot, m.GetMetadata().GetName(), absent)...)
 	}
 	return resp, nil
 }
@@ -97,8 +105,7 @@ const (
 	maxVerifyTimeout     = 10 * time.Minute
 )
 
-// VerifyPool skips machines without a session. It fails if a connected machine does not answer, because its old proofs would appear to be
-// new.
+// VerifyPool reports a proof as missing unless its observer has repeated it during this call.
 func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPoolRequest) (*provisionrv1.ListProofsResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -113,18 +120,30 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	}
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var silent failures
+	var mu sync.Mutex
+	answers := map[string]error{}
 	fanOut(livingOf(snapshot, req.Pool), func(m *provisionrv1.Machine) {
 		err := s.Agents.Verify(limited, m.GetMetadata().GetName())
-		if err != nil && !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.NotFound) {
-			silent.add(m.GetSpec().GetSlot(), err)
-		}
+		mu.Lock()
+		defer mu.Unlock()
+		answers[m.GetMetadata().GetName()] = err
 	})
-	if err := silent.err("verify"); err != nil {
-		return nil, err
-	}
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	return proofs(snapshot, req.Pool)
+	return proofs(snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
+		slot := observer.GetSpec().GetSlot()
+		switch err, asked := answers[observer.GetMetadata().GetName()]; {
+		case !asked:
+			return fmt.Sprintf("%s was not asked: it is %s", slot, state.PhaseName(observer.GetStatus().GetPhase()))
+		case err == nil:
+			return ""
+		case errs.Is(err, errs.Unavailable), errs.Is(err, errs.NotFound):
+			return poolview.NotConnected(observer)
+		case errs.Is(err, errs.Timeout):
+			return fmt.Sprintf("the agent of %s did not answer within %s", slot, timeout)
+		default:
+			return fmt.Sprintf("the agent of %s could not be asked: %v", slot, err)
+		}
+	})
 }

@@ -32,9 +32,6 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot).
 			WithHint("its pool replaces it if it stays unreachable; `provisionr delete machine %s` replaces it now", slot)
 	}
-	if err := s.MayReboot(s.State.Read(), m); err != nil {
-		return nil, err
-	}
 	reason := cmp.Or(req.Reason, recordedReason(ctx, ""))
 	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), s.RebootTimeout
 	drains := len(policy.GetBeforeLeaving()) > 0

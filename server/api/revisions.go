@@ -41,6 +41,7 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 	for i, r := range all {
 		info := &provisionrv1.RevisionInfo{
 			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: have[r.GetGeneration()],
+			Undo: r.GetUndo(),
 		}
 		if i > 0 {
 			info.Changes = topLevelFields(fieldsBetween(all[i-1], r))
@@ -152,12 +153,13 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 		resp.Change, resp.Version = plan.Changes[0], plan.Version
 		return resp, nil
 	}
-	applied, err := manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId})
+	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
+	applied, err := manifests.apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId}, undo)
 	if err != nil {
 		return nil, err
 	}
 	resp.Change, resp.Version = applied.Changes[0], applied.Version
-	resp.Generation = s.State.Read().Pool(req.Pool).GetMetadata().GetGeneration()
+	resp.Generation = resp.Change.GetGeneration()
 	return resp, nil
 }
 

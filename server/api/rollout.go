@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -42,7 +43,14 @@ func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRo
 	if err != nil {
 		return nil, err
 	}
-	return rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now()), nil
+	if current := p.GetMetadata().GetGeneration(); req.Generation > current {
+		return nil, errs.New(errs.NotFound, "pool %s has no generation %d: it is at %d", req.Pool, req.Generation, current)
+	}
+	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
+	if req.Generation != 0 {
+		status.Outcome = poolview.Outcome(snapshot, p, req.Generation)
+	}
+	return status, nil
 }
 
 // pool returns a pool that is not being deleted. A nonzero generation must match the current one.

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -40,94 +40,89 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	out := &provisionrv1.RolloutStatus{
 		Pool: name, Generation: generation, Since: present.GetAt(), Caller: present.GetCaller(),
 		Settled: state.Wanted(p, nil), Size: p.GetSpec().GetSize(), Version: snapshot.Version(),
-		Proven: snapshot.LastProven(name, 0).GetGeneration(),
+		Proven: snapshot.LastProven(name, 0).GetGeneration(), Outcome: poolview.Outcome(snapshot, p, generation), Undo: present.GetUndo(),
 	}
-	for slot := range snapshot.SlotsOf(name) {
-		m := snapshot.Machine(slot.GetHolder())
-		if m == nil {
+	view := poolview.Of(snapshot, p)
+	out.Available, out.Failure = uint32(view.Available), out.Outcome.GetFailure()
+	for slot := range view.Slots() {
+		if slot.Holder == nil {
 			continue
 		}
-		line := machineInRollout(snapshot, p, m)
-		if words := history[name].words[line.GetId()]; line.GetState() == machineFailing && words != "" && !strings.Contains(line.GetReason(), journalMarker) {
-			line.Reason = words // During a retry, the agent's message lacks the journal.
-		}
+		line := machineInRollout(snapshot, p, slot, now)
 		out.Machines = append(out.Machines, line)
-		if line.State == machineProven && state.Stays(p, slot.GetIndex()) {
+		if line.State == machineProven && state.Stays(p, slot.Index) {
 			out.Done++
+		}
+		if line.State == machineFailing && out.Failure == nil {
+			out.Failure = poolview.FailureOf(slot.Name, slot.Failure)
 		}
 	}
 	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
-	changed := rolloutInput(snapshot, p, now)
-	if n, _ := e.in(machineWaiting); n > 0 {
-		// Explain the wait for a turn rather than the wait for the next wave.
-		changed.Settled = changed.Generation
-	}
-	e.plan = changed.Plan(now)
 	e.explain()
 	return out
 }
 
 // machineInRollout returns one machine's state in a rollout.
-func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.RolloutMachine {
-	s, generation := m.GetStatus(), p.GetMetadata().GetGeneration()
+func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, now time.Time) *provisionrv1.RolloutMachine {
+	m, s, generation := slot.Holder, slot.Holder.GetStatus(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.RolloutMachine{
-		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Wanted: state.Wanted(p, m), Proven: s.GetProvenGeneration(), Since: s.GetSince(),
+		Machine: slot.Name, Id: m.GetMetadata().GetName(), Wanted: slot.Wanted, Proven: s.GetProvenGeneration(), Since: s.GetSince(),
+		Failure: slot.Failure, Deadline: slot.Turn.GetDeadline(),
 	}
-	said := s.GetAgent().GetMessage()
-	broken := s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED || s.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE || s.GetPhase() == provisionrv1.Phase_PHASE_FAILED
-	interrupts := interruption(snapshot, p, m)
+	said := cmp.Or(poolview.Line(slot.Failure), s.GetAgent().GetMessage())
+	interrupts, starting := interruption(snapshot, p, m, now), stillStarting(p, slot, now)
 	switch {
-	case s.GetTurn() != nil:
-		out.State, out.Reason, out.Since, out.Deadline = machineTurn, s.GetTurn().GetReason(), s.GetTurn().GetSince(), s.GetTurn().GetDeadline()
-		if broken || s.GetAgent().GetFailed() {
-			out.State, out.Reason = machineFailing, cmp.Or(said, s.GetReason(), out.Reason)
-		}
-	case broken:
+	case slot.Down && starting == nil:
 		out.State, out.Reason = machineFailing, s.GetReason()
-		if said != "" && said != s.GetReason() {
-			out.Reason += ": " + said
-		}
-	case s.GetAgent().GetFailed():
-		out.State, out.Reason, out.Since = machineFailing, said, nil
+	case s.GetAgent().GetFailed(), poolview.SeverityOf(slot.Failure) == poolview.Final:
+		out.State, out.Reason, out.Since = machineFailing, said, slot.Failure.GetSince()
+	case slot.Turn != nil:
+		out.State, out.Reason, out.Since = machineTurn, slot.Turn.GetReason(), slot.Turn.GetSince()
+	case starting != nil:
+		out.State, out.Reason, out.Since, out.Deadline = machineChanging, said, slot.Failure.GetSince(), starting
 	case s.GetReboot() != nil:
 		out.State, out.Reason, out.Since, out.Deadline = machineTurn, "rebooting: "+s.GetReboot().GetReason(), s.GetReboot().GetSince(), s.GetReboot().GetDeadline()
-	case s.GetPhase() != provisionrv1.Phase_PHASE_READY:
+	case !slot.Ready:
 		out.State, out.Reason, out.Deadline = machineChanging, "it is "+state.PhaseName(s.GetPhase()), s.GetDeadline()
 		if said := cmp.Or(snapshot.DrainHint(m), said, s.GetReason()); said != "" {
 			out.Reason += ": " + said
 		}
 	case interrupts != "":
 		out.State, out.Reason, out.Since = machineWaiting, interrupts, nil
-	case out.Wanted != generation:
+	case slot.Wanted != generation:
 		out.State, out.Reason, out.Since = machineHeld, fmt.Sprintf("it keeps generation %d for now", out.Wanted), nil
-	case !state.Proven(snapshot, p, m):
-		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, firstFailedProof(snapshot, p, out.Id), fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
+	case !slot.UpToDate:
+		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
 	default:
 		out.State, out.Since = machineProven, s.GetProvenAt()
 	}
 	return out
 }
 
-// firstFailedProof describes the first proof that a machine reports as failed about itself.
-func firstFailedProof(snapshot *state.Snapshot, p *provisionrv1.Pool, id string) string {
-	for proof := range snapshot.Proofs(id) {
-		if why := state.Objection(proof, p.GetSpec().GetVerify().GetUnprovable()); why != "" && proof.GetObserver() == id {
-			return why
-		}
+// stillStarting returns until when a machine may take to come up with a change, or nil if that is not what it is doing.
+func stillStarting(p *provisionrv1.Pool, slot poolview.Slot, now time.Time) *timestamppb.Timestamp {
+	r, since := p.GetRollout(), slot.Failure.GetSince().AsTime()
+	if slot.Failure == nil || poolview.SeverityOf(slot.Failure) != poolview.Starting || !slot.Served || r.GetHalted() != "" {
+		return nil
 	}
-	return ""
+	deadline := slot.Turn.GetDeadline()
+	if deadline == nil && slot.Proven != slot.Wanted && since.After(r.GetSince().AsTime()) {
+		deadline = timestamppb.New(since.Add(change.Deadline(p.GetSpec().GetRollout())))
+	}
+	if !now.Before(deadline.AsTime()) {
+		return nil
+	}
+	return deadline
 }
 
-// replacement prefixes the interruption of a machine that needs replacing.
-const replacement = "replacement: "
-
 // interruption returns why a machine needs a turn, or "".
-func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine) string {
+func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) string {
+	const replacement = "replacement: "
 	s := m.GetStatus()
 	if why := cmp.Or(s.GetReplace(), state.Outdated(snapshot.PoolAt(p, state.Wanted(p, m)), m)); why != "" {
 		return replacement + why
 	}
-	if end, ok := state.EndOfLife(p, m); ok && end.Before(time.Now()) {
+	if end, ok := state.EndOfLife(p, m); ok && end.Before(now) {
 		return replacement + state.Aged
 	}
 	if waits := s.GetAgent().GetInterrupts(); len(waits) > 0 {
@@ -140,7 +135,6 @@ func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv
 type explainer struct {
 	*provisionrv1.RolloutStatus
 	pool *provisionrv1.Pool
-	plan change.Plan
 	// paused is the reason of the cluster-wide pause, if any.
 	paused string
 	// history summarizes the events about this pool; all summarizes those about all pools.
@@ -170,11 +164,11 @@ func (e *explainer) in(state string) (n int, first *provisionrv1.RolloutMachine)
 const nothing = "nothing until it is resumed, except that failed machines are repaired"
 
 func (e *explainer) explain() {
-	r := e.pool.GetRollout()
+	r, wait := e.pool.GetRollout(), e.pool.GetRollout().GetWait()
 	turns, turn := e.in(machineTurn)
 	changing, one := e.in(machineChanging)
 	failing, broken := e.in(machineFailing)
-	waiting, _ := e.in(machineWaiting)
+	waiting, waiter := e.in(machineWaiting)
 	held, _ := e.in(machineHeld)
 	whole := int(e.Done) == int(e.Size) && e.Settled == e.Generation && turns+changing+failing+waiting+held == 0
 	switch {
@@ -190,6 +184,14 @@ func (e *explainer) explain() {
 		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
 	case whole:
 		e.is(rolloutDone, fmt.Sprintf("generation %d is proven on all %d machines", e.Generation, e.Size), nil)
+	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_WATCH && broken == nil:
+		state := rolloutWaiting
+		if wait.GetSlot() != "" {
+			state = rolloutProgressing // It is part of proving the machine.
+		}
+		e.waits(state, wait)
+	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS && broken == nil:
+		e.waits(rolloutWaiting, wait)
 	case turn != nil:
 		e.is(rolloutProgressing, fmt.Sprintf("%s has its turn: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
 		e.Next = "once it is proven again, " + e.following(waiting+held)
@@ -205,19 +207,14 @@ func (e *explainer) explain() {
 		e.Next = "nothing until you act"
 		e.remedy("approves it for the remaining machines", "provisionr rollout resume %s", e.Pool)
 		e.remedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
-	case e.begins() != nil:
-		m := e.begins()
-		e.is(rolloutProgressing, fmt.Sprintf("%s is about to have its turn: %s", m.GetMachine(), m.GetReason()), nil)
-		e.Next = "once it is proven again, " + e.following(waiting+held-1)
 	case one != nil:
 		e.is(rolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
 		e.Next = "once it is proven, " + e.following(waiting+held)
-	case waiting+held > 0 && e.plan.Waits != "":
-		e.is(rolloutWaiting, e.plan.Waits, nil)
-		e.Next = "the rollout continues automatically"
-		if !e.plan.Wake.IsZero() {
-			e.Next += " at " + state.Moment(e.plan.Wake)
-		}
+	case wait != nil:
+		e.waits(rolloutWaiting, wait)
+	case waiter != nil:
+		e.is(rolloutProgressing, fmt.Sprintf("%s waits for its turn: %s", waiter.GetMachine(), waiter.GetReason()), nil)
+		e.Next = "it gets one as soon as the pool's safety, checks and windows allow"
 	default:
 		e.is(rolloutProgressing, fmt.Sprintf("%d of %d machines have generation %d", e.Done, e.Size, e.Generation), nil)
 		e.Next = "the next machine follows in a moment"
@@ -232,16 +229,13 @@ func awaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
 		}) && r.Done > 0
 }
 
-// begins returns the machine that is about to get a turn, or nil.
-func (e *explainer) begins() *provisionrv1.RolloutMachine {
-	for _, step := range e.plan.Steps {
-		for _, m := range e.Machines {
-			if step.Op == change.Begin && step.Machine == m.GetId() && m.GetState() == machineWaiting {
-				return m
-			}
-		}
+// waits explains a rollout by the reason that the leader has published.
+func (e *explainer) waits(is string, wait *provisionrv1.RolloutWait) {
+	e.is(is, wait.GetMessage(), wait.GetSince())
+	e.Next = "the rollout continues automatically"
+	if wait.GetUntil() != nil {
+		e.Next += " at " + state.Moment(wait.GetUntil().AsTime())
 	}
-	return nil
 }
 
 // provenLast returns when the current generation was last proven on a machine.

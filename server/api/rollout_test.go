@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -27,7 +28,7 @@ func (c *cluster) do(cmd *raftlogv1.Command) {
 func (c *cluster) proves(id string, generation uint64) {
 	c.t.Helper()
 	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
-		Id: id, From: []provisionrv1.Phase{provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY}, To: provisionrv1.Phase_PHASE_READY,
+		Id: id, From: []provisionrv1.Phase{c.store.Read().Machine(id).GetStatus().GetPhase()}, To: provisionrv1.Phase_PHASE_READY,
 		ProvenGeneration: generation,
 	}}})
 }
@@ -53,12 +54,11 @@ func respecified(colour string, pause bool) *provisionrv1.Object {
 }
 
 // rolling is a cluster whose pool zk has generation 1 proven on three machines, and 2 on trial.
-func rolling(t *testing.T, pause bool, checks ...*provisionrv1.Check) (*cluster, []string) {
+func rolling(t *testing.T, pause bool) (*cluster, []string) {
 	t.Helper()
 	c := newCluster(t)
 	api := provisionrv1.NewManifestServiceClient(c.as(operator))
 	apply := func(o *provisionrv1.Object) {
-		o.GetPool().Spec.Checks = checks
 		_, err := api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
 		c.ok(err)
 	}
@@ -95,6 +95,15 @@ func TestRolloutStatus(t *testing.T) {
 		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Generation: 2, Machines: ids}}})
 	}
 	text := func(s string) *string { return &s }
+	waits := func(kind provisionrv1.WaitKind, message string) {
+		c.steered(&raftlogv1.SteerRollout{Pool: "zk", Wait: &provisionrv1.RolloutWait{Kind: kind, Message: message}})
+	}
+	degrades := func(kind provisionrv1.FailureKind, cause string) {
+		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+			Id: machines[0], From: []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED},
+			To: provisionrv1.Phase_PHASE_DEGRADED, Reason: cause, Failure: &provisionrv1.Failure{Kind: kind, Cause: cause},
+		}}})
+	}
 	for _, step := range []struct {
 		name string
 		do   func()
@@ -104,8 +113,11 @@ func TestRolloutStatus(t *testing.T) {
 		{"one tries it", func() { release(machines[0]) }, "progressing: zk-1: verifying generation 2"},
 		{"it needs a turn", func() {
 			c.says(machines[0], &provisionrv1.AgentStatus{Interrupts: []string{"restart zookeeper.service: /etc/zoo.cfg changes"}, TakesTurns: true})
-		}, "progressing: zk-1 is about to have its turn: restart zookeeper.service: /etc/zoo.cfg changes"},
+		}, "progressing: zk-1 waits for its turn: restart zookeeper.service: /etc/zoo.cfg changes"},
+		{"the leader says why it gets none", func() { waits(provisionrv1.WaitKind_WAIT_KIND_CHECKS, "check leader holds on 0 machines") },
+			"waiting: check leader holds on 0 machines"},
 		{"it has it", func() {
+			waits(provisionrv1.WaitKind_WAIT_KIND_UNSPECIFIED, "")
 			c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
 				Id: machines[0], Reason: "restart zookeeper.service", Deadline: timestamppb.New(time.Now().Add(time.Minute)),
 			}}})
@@ -113,12 +125,12 @@ func TestRolloutStatus(t *testing.T) {
 		{"it fails", func() {
 			c.says(machines[0], &provisionrv1.AgentStatus{Message: "zookeeper.service: bad config", Failed: true, TakesTurns: true})
 		}, "waiting: zk-1 fails: zookeeper.service: bad config (provisionr describe machine zk-1)"},
-		{"it tries again", func() {
-			c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
-				Id: machines[0], Agent: &provisionrv1.AgentStatus{Message: "it is failed", Failed: true, TakesTurns: true},
-				Events: []*provisionrv1.Event{{Reason: "ResourceFailed", Message: "zookeeper.service: its journal says: no such option"}},
-			}}})
-		}, "waiting: zk-1 fails: zookeeper.service: its journal says: no such option (provisionr describe machine zk-1)"},
+		{"it starts slowly", func() {
+			c.says(machines[0], &provisionrv1.AgentStatus{TakesTurns: true})
+			degrades(provisionrv1.FailureKind_FAILURE_KIND_CHECK, "nothing listens")
+		}, "progressing: zk-1 has its turn: restart zookeeper.service (provisionr rollout pause zk)"},
+		{"it crashes", func() { degrades(provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, "crash loop") },
+			"waiting: zk-1 fails: crash loop (provisionr describe machine zk-1)"},
 		{"halted", func() { c.steered(&raftlogv1.SteerRollout{Pool: "zk", Halted: text("zk-1 fails with it")}) },
 			"halted: zk-1 fails with it (provisionr rollout undo zk)"},
 		{"proven after all", func() {
@@ -153,24 +165,22 @@ func TestRolloutStatus(t *testing.T) {
 	}
 }
 
-// TestRolloutWaitsForChecks: what the pool as a whole must answer is told as the leader judges it.
-func TestRolloutWaitsForChecks(t *testing.T) {
-	for found, want := range map[string]string{
-		"yes: it leads": "progressing: zk-1 is about to have its turn: restart zookeeper.service",
-		"no: exit 1":    "waiting: check leader holds on 0 machines, wanted exactly one",
-	} {
-		c, machines := rolling(t, false, &provisionrv1.Check{Name: "leader", On: "one", Command: []string{"leads"}})
-		for i, id := range machines {
-			proof := &provisionrv1.Proof{Machine: id, Assumption: "check.leader", State: provisionrv1.ProofState_PROOF_STATE_PROVEN, Found: "no: exit 1"}
-			agent := &provisionrv1.AgentStatus{Converged: true, TakesTurns: true}
-			if i == 0 {
-				proof.Found, agent.Interrupts = found, []string{"restart zookeeper.service"}
-			}
-			c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: id, Agent: agent, Proofs: []*provisionrv1.Proof{proof}}}})
-		}
-		if got := told(c.rollout()); got != want {
-			t.Errorf("%s: %s\nwant %s", found, got, want)
-		}
+func TestWaitingApplyLearnsOfARollback(t *testing.T) {
+	c, _ := rolling(t, false)
+	failed := make(chan error)
+	go func() {
+		req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{respecified("green", false)}, Wait: durationpb.New(time.Minute)}
+		_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), req)
+		failed <- errs.FromRPC(err)
+	}()
+	for changed := c.store.Watch(); c.store.Read().Revision("zk", 3) == nil; changed = c.store.Watch() {
+		<-changed
+	}
+	_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk"})
+	c.ok(err)
+	const want = "generation 3 of pool zk was rolled back to generation 1: asked for by operator"
+	if err := <-failed; !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want a conflict that says %q", err, want)
 	}
 }
 

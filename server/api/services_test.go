@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
 func TestPlanAndApply(t *testing.T) {
@@ -259,27 +260,26 @@ func TestExec(t *testing.T) {
 	}
 }
 
-func TestVerifyPool(t *testing.T) {
+func TestProofsThatCannotBeRepeatedAreMissing(t *testing.T) {
 	c := newCluster(t)
-	c.commit(pool("web", 2))
-	for i := range uint32(2) {
-		c.running("web", i+1)
-	}
-	api := provisionrv1.NewPoolServiceClient(c.as(viewer))
-	var asked atomic.Int32
-	c.agents.verify = func(context.Context, string) error {
-		asked.Add(1)
-		return errs.New(errs.Unavailable, "no session")
-	}
-	resp, err := api.VerifyPool(t.Context(), &provisionrv1.VerifyPoolRequest{Pool: "web"})
-	c.ok(err)
-	if len(resp.Machines) != 2 || asked.Load() != 2 {
-		t.Errorf("%d machines, %d asked", len(resp.Machines), asked.Load())
-	}
-	c.agents.verify = func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }
-	_, err = api.VerifyPool(t.Context(), &provisionrv1.VerifyPoolRequest{Pool: "web", Timeout: durationpb.New(10 * time.Millisecond)})
-	if err = errs.FromRPC(err); !errs.Is(err, errs.Timeout) || !strings.Contains(err.Error(), "web-1, web-2") {
-		t.Errorf("machines that do not answer: %v", err)
+	c.commit(pool("web", 1))
+	id := c.running("web", 1)
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
+		Id: id, Proofs: []*provisionrv1.Proof{{Assumption: "services", State: provisionrv1.ProofState_PROOF_STATE_PROVEN}},
+	}}})
+	for want, verify := range map[string]func(context.Context, string) error{
+		"":                                    func(context.Context, string) error { return nil },
+		"the agent of web-1 is not connected": func(context.Context, string) error { return errs.New(errs.Unavailable, "no session") },
+		"the agent of web-1 did not answer within 10ms": func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() },
+	} {
+		c.agents.verify = verify
+		req := &provisionrv1.VerifyPoolRequest{Pool: "web", Timeout: durationpb.New(10 * time.Millisecond)}
+		resp, err := provisionrv1.NewPoolServiceClient(c.as(viewer)).VerifyPool(t.Context(), req)
+		c.ok(err)
+		got := resp.GetProofs()[0]
+		if proven := got.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN; got.GetMissing().GetReason() != want || proven != (want == "") {
+			t.Errorf("got %v, want it missing for %q", got, want)
+		}
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	asked := s.State.Read().Version().GetIndex()
+	before := lastRollback(s.State.Read(), id)
 	_, err := s.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{Sha256: program, Version: s.Version}}})
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return fail(err)
@@ -103,14 +103,14 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		changed := s.State.Watch(state.TableMachines, state.TableEvents)
 		now := s.State.Read()
 		m := now.Machine(id)
-		switch why := rollbackReason(now, id, asked); {
+		switch rollback := lastRollback(now, id); {
 		case m == nil || !living(m):
 			return fail(errs.New(errs.Conflict, "the machine was deleted meanwhile"))
 		case runs(m, program, s.Version):
 			r.State, r.Version = upgraded, m.GetStatus().GetAgent().GetVersion()
 			return r
-		case why != "":
-			return fail(errs.New(errs.Unavailable, "%s", why))
+		case rollback != nil && rollback != before:
+			return fail(errs.New(errs.Unavailable, "%s", cmp.Or(rollback.GetFailure().GetCause(), rollback.GetMessage())))
 		}
 		select {
 		case <-changed:
@@ -121,14 +121,16 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 	}
 }
 
-// rollbackReason returns the reason that an agent reported for rolling an upgrade back after a log index, or "".
-func rollbackReason(now *state.Snapshot, id string, after uint64) string {
-	for e := range now.Events(after) {
-		if resource, why, _ := strings.Cut(e.GetMessage(), ": "); e.GetMachine() == id && strings.HasPrefix(resource, "agent/upgrade ") {
-			return why
+// lastRollback returns the newest event in which a machine's agent reports that it rolled an upgrade back, or nil.
+func lastRollback(s *state.Snapshot, id string) (last *provisionrv1.Event) {
+	const resource = "agent/upgrade"
+	for e := range s.Events(0) {
+		// Below feature level 6, the only trace of an event's resource is the first word of its message.
+		if e.GetMachine() == id && (e.GetFailure().GetSubject() == resource || e.GetFailure() == nil && strings.HasPrefix(e.GetMessage(), resource)) {
+			last = e
 		}
 	}
-	return ""
+	return last
 }
 
 // runs reports whether a machine's agent is the given binary. It compares versions if the agent reports no hash.

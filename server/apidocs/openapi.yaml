@@ -11243,6 +11243,9 @@ components:
         proven:
           description: True if the generation was proven on all of the pool's machines.
           type: boolean
+        undo:
+          $ref: '#/components/schemas/Undo'
+          description: Set if this generation rolls the previous one back.
       required:
         - generation
         - changes

@@ -9,7 +9,7 @@ import (
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/poolview"
 )
 
 // OnAll is the default scope of a check: it must pass on every machine.
@@ -73,7 +73,7 @@ func Judge(checks []*provisionrv1.Check, answers []*Answer) string {
 		}
 	}
 	for _, c := range checks {
-		if why := state.CheckFault(c.GetName(), c.GetOn(), holds[c.GetName()]); why != "" && asked[c.GetName()] == len(answers) {
+		if why := poolview.CheckFault(c.GetName(), c.GetOn(), holds[c.GetName()]); why != "" && asked[c.GetName()] == len(answers) {
 			return why
 		}
 	}

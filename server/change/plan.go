@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 )
 
 const (
-	// defaultDeadline is how long a machine may take to be proven again.
-	defaultDeadline = 10 * time.Minute
-	// failsFor is how long a machine must fail with a new generation before the rollout halts, so that brief failures do not.
-	failsFor = 45 * time.Second
 	// warnAfter is how long a failing machine may block others before a warning is recorded.
 	warnAfter = time.Minute
 	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
@@ -19,24 +20,32 @@ const (
 	askAgain = time.Second
 )
 
+// Short names of the kinds of waits.
+const (
+	forWatch    = provisionrv1.WaitKind_WAIT_KIND_WATCH
+	forApproval = provisionrv1.WaitKind_WAIT_KIND_APPROVAL
+	forChecks   = provisionrv1.WaitKind_WAIT_KIND_CHECKS
+	forBudget   = provisionrv1.WaitKind_WAIT_KIND_BUDGET
+	forWindow   = provisionrv1.WaitKind_WAIT_KIND_WINDOW
+	forMachine  = provisionrv1.WaitKind_WAIT_KIND_MACHINE
+)
+
 // planner makes one plan.
 type planner struct {
 	Pool
 	Plan
 	now time.Time
-	// away counts the unavailable machines, including those that get a turn in this plan.
-	away int
+	// budget includes the turns of this plan.
+	budget poolview.Budget
 	// doubtful is set if the checks fail or their results are stale.
 	doubtful bool
 }
 
 // Plan returns the next steps. The same input yields the same steps.
 func (p Pool) Plan(now time.Time) Plan {
-	w := &planner{Pool: p, now: now, away: p.Taken}
+	w := &planner{Pool: p, now: now, budget: poolview.Budget{Max: p.MaxUnavailable}}
 	for _, s := range w.Slots {
-		if w.unavailable(s) {
-			w.away++
-		}
+		w.budget.Add(s.Slot)
 	}
 	w.endTurns()
 	if w.haltOnFailure() {
@@ -49,19 +58,13 @@ func (p Pool) Plan(now time.Time) Plan {
 	return w.Plan
 }
 
-// unavailable reports whether a slot counts against MaxUnavailable. A slot that has never served does not, except in pools with
-// membersAtOnce: there a new member counts towards the quorum as soon as the others know of it.
-func (w *planner) unavailable(s Slot) bool {
-	return s.Turn != nil || s.Away || !s.Ready && (s.Served || w.Policy.GetMembersAtOnce() > 0)
-}
-
 func (w *planner) step(s Step) { w.Steps = append(w.Steps, s) }
 
-// waits records why the change is waiting. Only the first reason is kept.
-func (w *planner) waits(format string, args ...any) {
-	if w.Waits == "" {
-		w.Waits = fmt.Sprintf(format, args...)
-	}
+// waits records why the change is held back, and returns the record. Only the first reason is kept.
+func (w *planner) waits(kind provisionrv1.WaitKind, slot, format string, args ...any) *provisionrv1.RolloutWait {
+	wait := &provisionrv1.RolloutWait{Kind: kind, Slot: slot, Message: fmt.Sprintf(format, args...)}
+	w.Wait = cmp.Or(w.Wait, wait)
+	return wait
 }
 
 // due reports whether t has passed. If not, it schedules the next plan for t at the latest.
@@ -81,13 +84,10 @@ func (w *planner) healthy(after time.Time) bool {
 		return true
 	}
 	known := w.Health.At.After(after) && w.now.Sub(w.Health.At) < fresh+w.Health.Took
-	switch {
-	case known && w.Health.Why == "":
+	if w.Health.Why != "" {
+		w.waits(forChecks, "", "%s", w.Health.Why)
+	} else if known {
 		return true
-	case known:
-		w.waits("%s", w.Health.Why)
-	default:
-		w.waits("the pool's checks are running")
 	}
 	w.doubtful = true
 	if w.due(w.Health.At.Add(askAgain)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == Ask }) {
@@ -96,61 +96,16 @@ func (w *planner) healthy(after time.Time) bool {
 	return false
 }
 
-// endTurns ends the turns of machines that are up to date, once the pool's checks pass.
+// endTurns ends the turns of machines that are at rest, once the pool's checks pass.
 func (w *planner) endTurns() {
 	for _, s := range w.Slots {
-		if s.Turn == nil {
-			continue
+		if !s.WatchedUntil.IsZero() {
+			w.waits(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
 		}
-		if !s.UpToDate {
-			w.waits("%s has its turn: %s", s.Name, s.Turn.GetReason())
-			continue
-		}
-		if w.healthy(s.Reported) {
+		if s.Turn != nil && s.AtRest && w.healthy(s.Reported) {
 			w.step(Step{Op: End, Machine: s.Machine})
 		}
 	}
-}
-
-// deadline is how long a machine may take to be proven again.
-func (w *planner) deadline() time.Duration {
-	if d := w.Policy.GetDeadline(); d != nil {
-		return d.AsDuration()
-	}
-	return defaultDeadline
-}
-
-// haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
-// has recovered.
-func (w *planner) haltOnFailure() bool {
-	if w.Halted != "" {
-		if slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed && s.UpToDate && s.Proven == w.Generation }) {
-			w.step(Step{Op: Resume})
-		}
-		return false
-	}
-	for _, s := range w.Slots {
-		if !s.Served || s.Wanted != w.Generation || s.Proven == w.Generation {
-			continue
-		}
-		var why string
-		switch {
-		case s.Failing != "" && (!s.Silent || s.Turn != nil) && w.due(later(s.Since, w.Since).Add(failsFor)):
-			why = fmt.Sprintf("%s fails with it: %s", s.Name, s.Failing)
-		case s.Turn != nil && !s.UpToDate && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(w.deadline()))),
-			s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(w.deadline())):
-			why = fmt.Sprintf("%s was not proven within %s", s.Name, w.deadline())
-		default:
-			continue
-		}
-		op := Halt
-		if w.Policy.GetOnFailure() == "undo" && w.Undo {
-			op = Undo
-		}
-		w.step(Step{Op: op, Reason: why, Slot: s.Name})
-		return true
-	}
-	return false
 }
 
 // release gives the newest generation to the next machines.
@@ -160,43 +115,55 @@ func (w *planner) release() {
 	}
 	var has, others []Slot
 	var broken []string
-	var since, reported time.Time
 	serving := false
 	for _, s := range w.Slots {
 		serving = serving || s.Served
-		switch {
-		case s.Wanted != w.Generation:
-			others = append(others, s)
-			if s.Served && !s.Ready && s.Machine != "" {
-				broken = append(broken, s.Machine)
-			}
-		case s.Proven != w.Generation:
+		if s.Wanted == w.Generation {
 			has = append(has, s)
-			w.waits("%s has yet to prove generation %d", s.Name, w.Generation)
-		default:
-			has, since, reported = append(has, s), later(since, s.ProvenAt), later(reported, s.Reported)
+			continue
+		}
+		others = append(others, s)
+		if s.Served && !s.Ready && s.Machine != "" {
+			broken = append(broken, s.Machine)
 		}
 	}
-	proven := !slices.ContainsFunc(has, func(s Slot) bool { return s.Proven != w.Generation })
 	switch {
 	case !serving:
 		w.step(Step{Op: Release})
 	case w.Halted != "":
-		w.waits("generation %d is halted: %s", w.Generation, w.Halted)
 	case len(broken) > 0:
 		// The new generation may fix them.
 		w.step(Step{Op: Release, Machines: broken})
 	case w.Paused != "":
-		w.waits("it is paused: %s", w.Paused)
-	case !proven:
-	case len(has) > 0 && !w.due(since.Add(w.Policy.GetHealthyFor().AsDuration())):
-		w.waits("the machines that have generation %d must stay healthy for %s", w.Generation, w.Policy.GetHealthyFor().AsDuration())
-	case len(has) > 0 && w.Policy.GetPause() && !w.Approved:
-		w.waits("generation %d needs approval to continue: `provisionr rollout resume %s`", w.Generation, w.Name)
-	case len(has) > 0 && !w.healthy(reported):
-	default:
+	case len(has) == 0 || w.passed(has):
 		w.releaseWave(len(has), others)
 	}
+}
+
+// passed reports whether the machines that have the newest generation let the next wave begin.
+func (w *planner) passed(has []Slot) bool {
+	var since, reported time.Time
+	for _, s := range has {
+		if s.Proven != w.Generation {
+			return false
+		}
+		if !s.Ready {
+			w.waits(forMachine, s.Name, "%s has generation %d, and must be ready again before others get it", s.Name, w.Generation)
+			return false
+		}
+		// A machine that has recovered starts its time again.
+		since, reported = later(since, later(s.ProvenAt, s.Holder.GetStatus().GetSince().AsTime())), later(reported, s.Reported)
+	}
+	if healthyFor := w.Policy.GetHealthyFor().AsDuration(); !w.due(since.Add(healthyFor)) {
+		wait := w.waits(forWatch, "", "the machines that have generation %d must stay healthy for %s", w.Generation, healthyFor)
+		wait.Until = timestamppb.New(since.Add(healthyFor))
+		return false
+	}
+	if w.Policy.GetPause() && !w.Approved {
+		w.waits(forApproval, "", "generation %d needs approval to continue: `provisionr rollout resume %s`", w.Generation, w.Name)
+		return false
+	}
+	return w.healthy(reported)
 }
 
 // releaseWave releases the generation to the machines of the next wave.
@@ -246,24 +213,17 @@ func trueLast(a, b bool) int {
 // grantTurns grants turns: first to failing machines, then to ready ones as far as the budget allows.
 func (w *planner) grantTurns() {
 	var ready []Slot
-	repairing := 0
-	for _, s := range w.Slots {
-		if s.Turn != nil && !s.Ready {
-			repairing++
-		}
-	}
 	for _, s := range w.Slots {
 		switch {
-		case s.Turn != nil && !s.Away && (s.Want.Kind == Replace || s.Want.Kind == Reboot):
+		case s.Turn != nil && !s.away() && (s.Want.Kind == Replace || s.Want.Kind == Reboot):
 			// It already counts as unavailable.
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
-		case s.Want.Kind == Nothing || s.Turn != nil || s.Away:
+		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
 		case s.Busy && s.Want.Kind != Replace:
-			w.waits("%s must finish its job first", s.Name)
+			w.waits(forMachine, s.Name, "%s must finish its job first", s.Name)
 		case s.Ready:
 			ready = append(ready, s)
-		case repairing < max(1, w.MaxUnavailable):
-			repairing++
+		case w.budget.MayRepair():
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}
 	}
@@ -280,48 +240,47 @@ func (w *planner) grantTurns() {
 }
 
 func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
-	if !w.unavailable(s) {
-		w.away++
-	}
-	w.step(Step{Op: Begin, Machine: s.Machine, Kind: kind, Reason: reason, Deadline: w.now.Add(w.deadline())})
+	deadline := w.now.Add(Deadline(w.Policy))
+	w.budget.Remove(s.Slot)
+	s.Turn = &provisionrv1.Turn{}
+	w.budget.Add(s.Slot)
+	w.step(Step{Op: Begin, Machine: s.Machine, Kind: kind, Reason: reason, Deadline: deadline})
 }
 
 // mayInterrupt reports whether one more ready machine may be interrupted now.
 func (w *planner) mayInterrupt() bool {
 	switch open, next := Within(w.Policy.GetWindows(), w.now); {
-	case w.Paused != "":
-		w.waits("it is paused: %s", w.Paused)
-	case w.Halted != "":
-		w.waits("generation %d is halted: %s", w.Generation, w.Halted)
+	case w.Paused != "", w.Halted != "":
 	case w.Leaver != "":
 		// It may be the ensemble's leader, and members that were reconfigured without it would stop following it.
-		w.waits("%s must finish draining first", w.Leaver)
-	case w.away >= w.MaxUnavailable:
-		who, stuck := w.describeUnavailable()
-		w.waits("%s", who)
-		if stuck {
-			w.Held = who
-		}
+		w.waits(forMachine, w.Leaver, "%s must finish draining first", w.Leaver)
+	case !w.budget.MayInterrupt():
+		w.explainBudget()
 	case !open:
 		w.due(next)
-		w.waits("the next maintenance window opens at %s", next.Format(time.RFC3339))
+		w.waits(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
 	default:
 		return !w.doubtful && w.healthy(time.Time{})
 	}
 	return false
 }
 
-// describeUnavailable describes what uses up the budget. stuck is set if that may not resolve by itself.
-func (w *planner) describeUnavailable() (who string, stuck bool) {
+// explainBudget records what uses up the budget, unless that is only the change itself.
+func (w *planner) explainBudget() {
 	for _, s := range w.Slots {
-		if w.unavailable(s) && s.Turn == nil && !s.Away {
-			return fmt.Sprintf("%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, cmp.Or(s.Failing, "it is coming up"), w.MaxUnavailable), s.Failing != "" && w.due(s.Since.Add(warnAfter))
+		if !s.OutOfService() || s.Turn != nil || s.away() {
+			continue
 		}
+		why := cmp.Or(poolview.Line(s.Failure), "it is coming up")
+		wait := w.waits(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
+		if s.Down && w.due(s.Failure.GetSince().AsTime().Add(warnAfter)) {
+			w.Held = wait.GetMessage()
+		}
+		return
 	}
 	if w.MaxUnavailable == 0 {
-		return "safety.maxUnavailable is 0: nothing that works is interrupted", true
+		w.Held = w.waits(forBudget, "", "safety.maxUnavailable is 0: nothing that works is interrupted").GetMessage()
 	}
-	return fmt.Sprintf("%d machines are being changed, and safety.maxUnavailable is %d", w.away, w.MaxUnavailable), false
 }
 
 // resize adds or removes the next members once all current ones are up to date.
@@ -336,18 +295,16 @@ func (w *planner) resize() {
 	}
 	var reported time.Time
 	for _, s := range w.Slots {
-		if !s.UpToDate || s.Turn != nil {
-			w.waits("%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
+		if !s.AtRest || s.Turn != nil {
+			w.waits(forMachine, s.Name, "%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
 			return
 		}
 		reported = later(reported, s.Reported)
 	}
 	switch {
 	case w.Leaving > 0:
-		w.waits("%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
-	case w.Paused != "":
-		w.waits("it is paused: %s", w.Paused)
-	case !w.healthy(reported):
+		w.waits(forMachine, "", "%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
+	case w.Paused != "", !w.healthy(reported):
 	case w.Size > w.Members:
 		w.step(Step{Op: Resize, Members: min(w.Size, w.Members+step)})
 	default:
@@ -361,7 +318,7 @@ func (w *planner) markDone() {
 		return
 	}
 	for _, s := range w.Slots {
-		if !s.UpToDate || s.Proven != w.Generation {
+		if !s.AtRest || s.Proven != w.Generation {
 			return
 		}
 	}

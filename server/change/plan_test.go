@@ -14,6 +14,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
 )
 
 var now = time.Date(2026, 12, 21, 12, 0, 0, 0, time.UTC) // a Monday
@@ -23,11 +24,27 @@ func whole(n int) change.Pool {
 	p := change.Pool{Name: "zk", Generation: 2, Settled: 1, Size: uint32(n), Members: uint32(n), MaxUnavailable: 1}
 	for i := range n {
 		p.Slots = append(p.Slots, change.Slot{
-			Machine: fmt.Sprintf("m-%d", i+1), Name: fmt.Sprintf("zk-%d", i+1), Index: uint32(i + 1),
-			Served: true, Ready: true, UpToDate: true, Wanted: 1, Proven: 1, ProvenAt: now.Add(-time.Hour), Reported: now.Add(-time.Hour),
+			Machine: fmt.Sprintf("m-%d", i+1), AtRest: true, Reported: now.Add(-time.Hour),
+			Slot: poolview.Slot{
+				Name: fmt.Sprintf("zk-%d", i+1), Index: uint32(i + 1), Member: true, Served: true, Needed: true, Ready: true,
+				Wanted: 1, Proven: 1, ProvenAt: now.Add(-time.Hour),
+			},
 		})
 	}
 	return p
+}
+
+const (
+	step      = provisionrv1.FailureKind_FAILURE_KIND_STEP
+	crashLoop = provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP
+	check     = provisionrv1.FailureKind_FAILURE_KIND_CHECK
+	proof     = provisionrv1.FailureKind_FAILURE_KIND_PROOF
+)
+
+// fail takes a machine down, with the generation that it should have.
+func fail(s *change.Slot, kind provisionrv1.FailureKind, cause string, since time.Time) {
+	s.Ready, s.AtRest, s.Down = false, false, true
+	s.Failure = &provisionrv1.Failure{Kind: kind, Cause: cause, Since: timestamppb.New(since), Generation: s.Wanted}
 }
 
 func steps(p change.Plan) string {
@@ -65,7 +82,7 @@ func TestPlan(t *testing.T) {
 		change            func(*change.Pool)
 	}{
 		{name: "one machine tries it", want: "release m-1"},
-		{name: "the others wait for it", waits: "zk-1 has yet to prove generation 2", change: func(p *change.Pool) { released(p, 0) }},
+		{name: "the others wait for it", change: func(p *change.Pool) { released(p, 0) }},
 		{name: "then all get it", want: "release", change: func(p *change.Pool) { proven(p, 0) }},
 		{name: "where nothing serves all get it", want: "release", change: func(p *change.Pool) {
 			for i := range p.Slots {
@@ -88,64 +105,104 @@ func TestPlan(t *testing.T) {
 			p.Policy = &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}
 			proven(p, 0)
 		}},
-		{name: "one turn at a time", want: "begin m-1", waits: "1 machines are being changed, and safety.maxUnavailable is 1", change: func(p *change.Pool) {
+		{name: "one turn at a time", want: "begin m-1", change: func(p *change.Pool) {
 			settled(p)
 			for i := range p.Slots {
-				p.Slots[i].UpToDate, p.Slots[i].Want = false, restart
+				p.Slots[i].AtRest, p.Slots[i].Want = false, restart
 			}
 		}},
-		{name: "the leader of the ensemble last", want: "begin m-2", waits: "1 machines are being changed, and safety.maxUnavailable is 1", change: func(p *change.Pool) {
+		{name: "the leader of the ensemble last", want: "begin m-2", change: func(p *change.Pool) {
 			settled(p)
 			p.Asks, p.Health = true, change.Health{At: now.Add(-time.Second), Last: map[string]bool{"m-1": true}}
 			for i := range p.Slots {
-				p.Slots[i].UpToDate, p.Slots[i].Want = false, restart
+				p.Slots[i].AtRest, p.Slots[i].Want = false, restart
 			}
 		}},
-		{name: "answers that took long are as good", want: "begin m-2", waits: "1 machines are being changed, and safety.maxUnavailable is 1", change: func(p *change.Pool) {
+		{name: "answers that took long are as good", want: "begin m-2", change: func(p *change.Pool) {
 			settled(p)
 			p.Asks, p.Health = true, change.Health{At: now.Add(-time.Minute), Took: 55 * time.Second, Last: map[string]bool{"m-1": true}}
 			for i := range p.Slots {
-				p.Slots[i].UpToDate, p.Slots[i].Want = false, restart
+				p.Slots[i].AtRest, p.Slots[i].Want = false, restart
 			}
 		}},
 		{name: "none while another is missed", waits: "zk-3 does not serve (its disk is full), and safety.maxUnavailable is 1", change: func(p *change.Pool) {
 			settled(p)
-			p.Slots[0].UpToDate, p.Slots[0].Want = false, restart
-			p.Slots[2].Ready, p.Slots[2].UpToDate, p.Slots[2].Failing, p.Slots[2].Since = false, false, "its disk is full", now
+			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
+			fail(&p.Slots[2], step, "its disk is full", now)
 		}},
 		{name: "what fails is mended first", want: "begin m-3", waits: "zk-3 does not serve (bad file), and safety.maxUnavailable is 1", change: func(p *change.Pool) {
 			settled(p)
-			p.Slots[0].UpToDate, p.Slots[0].Want = false, restart
-			p.Slots[2].Ready, p.Slots[2].UpToDate, p.Slots[2].Failing, p.Slots[2].Want, p.Slots[2].Since = false, false, "bad file", restart, now
+			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
+			fail(&p.Slots[2], step, "bad file", now)
+			p.Slots[2].Want = restart
 		}},
 		{name: "what fails gets the newest, in spite of the pool's checks", want: "release m-3", change: func(p *change.Pool) {
-			p.Slots[2].Ready, p.Slots[2].UpToDate, p.Slots[2].Failing, p.Slots[2].Since = false, false, "bad file", now
+			fail(&p.Slots[2], step, "bad file", now)
 			p.Asks, p.Health = true, change.Health{At: now, Why: "no leader"}
 		}},
 		{name: "a trial that fails", want: "halt", change: func(p *change.Pool) {
 			released(p, 0)
-			p.Slots[0].Ready, p.Slots[0].UpToDate, p.Slots[0].Failing, p.Slots[0].Since = false, false, "it does not start", now.Add(-time.Minute)
+			fail(&p.Slots[0], step, "it does not start", now.Add(-time.Minute))
 		}},
-		{name: "a correction has its time too", waits: "zk-1 has its turn: restart", change: func(p *change.Pool) {
+		{name: "a crash loop halts at once", want: "halt", change: func(p *change.Pool) {
+			released(p, 0)
+			fail(&p.Slots[0], crashLoop, "crash loop", now)
+		}},
+		{name: "but not one that the generation is to correct", change: func(p *change.Pool) {
 			released(p, 0)
 			p.Since = now.Add(-time.Second)
-			p.Slots[0].Ready, p.Slots[0].UpToDate, p.Slots[0].Failing, p.Slots[0].Since = false, false, "it does not start", now.Add(-time.Hour)
+			fail(&p.Slots[0], crashLoop, "crash loop", now.Add(-time.Minute))
+		}},
+		{name: "a check has until the deadline", change: func(p *change.Pool) {
+			released(p, 0)
+			fail(&p.Slots[0], check, "refused", now.Add(-15*time.Minute))
+			p.Slots[0].Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Second))}
+		}},
+		{name: "so has a proof while the agent is at work", change: func(p *change.Pool) {
+			fail(&p.Slots[0], proof, "not installed", now.Add(-time.Minute))
+			released(p, 0)
+		}},
+		{name: "a machine that is watched misses no deadline", waits: "zk-1 is watched for 10s after it started a service", change: func(p *change.Pool) {
+			released(p, 0)
+			p.Slots[0].AtRest, p.Slots[0].WatchedUntil = false, now.Add(time.Second)
+			p.Slots[0].Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now)}
+		}},
+		{name: "a failure soon after a turn halts", want: "halt", change: func(p *change.Pool) {
+			settled(p)
+			proven(p, 0)
+			p.Slots[0].Restarted = true
+			fail(&p.Slots[0], crashLoop, "crash loop", now)
+		}},
+		{name: "not if the machine was left as it was", change: func(p *change.Pool) {
+			settled(p)
+			proven(p, 0)
+			fail(&p.Slots[0], crashLoop, "crash loop", now)
+		}},
+		{name: "a failure long after holds the next wave", waits: "zk-1 has generation 2, and must be ready again before others get it", change: func(p *change.Pool) {
+			proven(p, 0)
+			p.Slots[0].ProvenAt = now.Add(-time.Hour)
+			fail(&p.Slots[0], crashLoop, "crash loop", now)
+		}},
+		{name: "a correction has its time too", change: func(p *change.Pool) {
+			released(p, 0)
+			p.Since = now.Add(-time.Second)
+			fail(&p.Slots[0], step, "it does not start", now.Add(-time.Hour))
 			p.Slots[0].Behind, p.Slots[0].Turn = now.Add(-time.Hour), &provisionrv1.Turn{Reason: "restart", Deadline: timestamppb.New(now.Add(-time.Minute))}
 		}},
 		{name: "undone by itself", want: "undo", change: func(p *change.Pool) {
-			p.Policy, p.Undo = &provisionrv1.RolloutPolicy{OnFailure: "undo"}, true
+			p.Undo = true
 			released(p, 0)
-			p.Slots[0].Ready, p.Slots[0].UpToDate, p.Slots[0].Failing, p.Slots[0].Since = false, false, "it does not start", now.Add(-time.Minute)
+			fail(&p.Slots[0], step, "it does not start", now.Add(-time.Minute))
 		}},
-		{name: "halted", waits: "generation 2 is halted: zk-1 fails with it", change: func(p *change.Pool) {
+		{name: "halted", change: func(p *change.Pool) {
 			proven(p, 0)
 			p.Halted = "zk-1 fails with it"
 		}},
-		{name: "a turn that takes too long", want: "halt", waits: "zk-1 has its turn: x", change: func(p *change.Pool) {
+		{name: "a turn that takes too long", want: "halt", change: func(p *change.Pool) {
 			settled(p)
-			p.Slots[0].UpToDate, p.Slots[0].Turn = false, &provisionrv1.Turn{Reason: "x", Deadline: timestamppb.New(now)}
+			p.Slots[0].AtRest, p.Slots[0].Turn = false, &provisionrv1.Turn{Reason: "x", Deadline: timestamppb.New(now)}
 		}},
-		{name: "a turn ends when the pool is healthy", want: "ask", waits: "the pool's checks are running", change: func(p *change.Pool) {
+		{name: "a turn ends when the pool is healthy", want: "ask", change: func(p *change.Pool) {
 			p.Settled, p.Generation, p.Done, p.Asks = 1, 1, true, true
 			p.Slots[0].Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 		}},
@@ -156,23 +213,23 @@ func TestPlan(t *testing.T) {
 		{name: "outside of the windows", waits: "the next maintenance window opens at 2026-12-21T22:00:00Z", change: func(p *change.Pool) {
 			settled(p)
 			p.Policy = &provisionrv1.RolloutPolicy{Windows: []*provisionrv1.Window{{From: "22:00", To: "04:00"}}}
-			p.Slots[0].UpToDate, p.Slots[0].Want = false, restart
+			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		}},
 		{name: "members one at a time", want: "resize 4", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Size, p.Policy = 1, true, 5, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
 		}},
 		{name: "the next member waits for the one before", waits: "zk-3 must be up to date before the pool is resized to 5 machines", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Size, p.Policy = 1, true, 5, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
-			p.Slots[2].Served, p.Slots[2].Ready, p.Slots[2].UpToDate = false, false, false
+			p.Slots[2].Served, p.Slots[2].Ready, p.Slots[2].AtRest = false, false, false
 		}},
 		{name: "nobody is interrupted while a member that will vote comes up", waits: "zk-4 does not serve (it is coming up), and safety.maxUnavailable is 1", size: 4, change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Policy = 1, true, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
-			p.Slots[3].Served, p.Slots[3].Ready, p.Slots[3].UpToDate = false, false, false
-			p.Slots[0].UpToDate, p.Slots[0].Want = false, restart
+			p.Slots[3].Served, p.Slots[3].Ready, p.Slots[3].AtRest = false, false, false
+			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		}},
 		{name: "who leaves leaves first", waits: "zk-4 must finish draining first", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Leaving, p.Leaver = 1, true, 1, "zk-4"
-			p.Slots[0].UpToDate, p.Slots[0].Want = false, restart
+			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		}},
 		{name: "an agent without turns gets it in one", want: "begin m-1, release m-1", change: func(p *change.Pool) {
 			for i := range p.Slots {
@@ -187,7 +244,7 @@ func TestPlan(t *testing.T) {
 				tt.change(&p)
 			}
 			got := p.Plan(now)
-			if diff := cmp.Diff([]string{tt.want, tt.waits}, []string{steps(got), got.Waits}); diff != "" {
+			if diff := cmp.Diff([]string{tt.want, tt.waits}, []string{steps(got), got.Wait.GetMessage()}); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -206,7 +263,7 @@ func TestWindows(t *testing.T) {
 		}
 		p := whole(3)
 		p.Generation, p.Done, p.Policy = 1, true, &provisionrv1.RolloutPolicy{Windows: night}
-		p.Slots[0].UpToDate, p.Slots[0].Want = false, restart
+		p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		plan := p.Plan(moment)
 		if began := slices.ContainsFunc(plan.Steps, func(s change.Step) bool { return s.Op == change.Begin }); began != open {
 			t.Errorf("at %s: %v", at, began)

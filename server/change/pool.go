@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -19,16 +22,16 @@ type Pool struct {
 	Size, Members uint32
 	// Leaving is how many machines exist beyond Members.
 	Leaving int
-	// MaxUnavailable is the budget. Taken is the part that the caller has already spent.
-	MaxUnavailable, Taken int
-	Policy                *provisionrv1.RolloutPolicy
+	// MaxUnavailable is the size of the [poolview.Budget].
+	MaxUnavailable int
+	Policy         *provisionrv1.RolloutPolicy
 	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
 	Halted, Paused string
 	// Failed is the slot whose machine halted it.
 	Failed string
 	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
-	// Undo is set if there is an earlier generation that was proven.
+	// Undo is set if a failure rolls the generation back instead of halting it.
 	Undo bool
 	// Slots are those up to Members, by index.
 	Slots []Slot
@@ -46,41 +49,43 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
 		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
-		Done: s.Revision(name, generation).GetProven(), Undo: s.LastProven(name, generation) != nil,
+		Done: s.Revision(name, generation).GetProven(), Undo: mayUndo(s, p),
 		Asks: len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
 	}
 }
 
-// Slot is one place of a pool, with or without a machine.
+// mayUndo reports whether a pool asks to be rolled back on failure, and that would change it.
+func mayUndo(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	if p.GetSpec().GetRollout().GetOnFailure() != "undo" {
+		return false
+	}
+	proven := s.LastProven(p.GetMetadata().GetName(), p.GetMetadata().GetGeneration())
+	return proven != nil && !proto.Equal(state.Reverted(p.GetSpec(), proven.GetSpec()), p.GetSpec())
+}
+
+// Slot is a slot of the pool's view, with what only the leader knows of it.
 type Slot struct {
-	// Machine is its id, or empty.
-	Machine, Name string
-	Index         uint32
-	// Served is set if the slot has had a ready machine, so that clients may depend on it.
-	Served bool
-	// Ready is set if the machine is in service, and UpToDate if it is also proven, with nothing pending.
-	Ready, UpToDate bool
-	// Wanted is the machine's target generation. Proven is the newest one that it has proven, at ProvenAt.
-	Wanted, Proven uint64
-	ProvenAt       time.Time
+	poolview.Slot
+	// Machine is the id of its machine if that has an agent, or empty.
+	Machine string
+	// AtRest is set if the machine is ready and has proven its target generation, with nothing pending.
+	AtRest bool
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
-	// Failing describes the machine's failure, which began at Since.
-	Failing string
-	Since   time.Time
-	// Silent is set if the agent is not connected.
-	Silent bool
 	// Behind is when the machine fell behind its target generation, or zero.
 	Behind time.Time
-	Turn   *provisionrv1.Turn
-	// Away is set if the machine is about to be rebooted or removed, or may still be using a turn that has ended.
-	Away bool
-	Want Want
+	// Restarted is set if it has started or restarted a service in this rollout. If it is being watched for that, WatchedUntil is set.
+	Restarted    bool
+	WatchedUntil time.Time
+	Want         Want
 	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
 	Busy bool
 	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	IgnoresTurns bool
 }
+
+// away reports whether the machine is about to stop serving anyway, so that it can be given nothing to do.
+func (s Slot) away() bool { return s.Interrupting || s.Leaving }
 
 // Want is something that interrupts a machine's service.
 type Want struct {
@@ -123,10 +128,10 @@ const (
 	Begin Op = "begin"
 	// End ends the turn of Machine.
 	End Op = "end"
-	// Halt stops the rollout: Reason, Slot. Resume continues it.
+	// Halt stops the rollout: Reason, Slot, Failure. Resume continues it.
 	Halt   Op = "halt"
 	Resume Op = "resume"
-	// Undo gives all machines the last generation that was proven: Reason.
+	// Undo gives all machines the last generation that was proven: Reason, Slot, Failure.
 	Undo Op = "undo"
 	// Resize sets the number of members: Members.
 	Resize Op = "resize"
@@ -145,14 +150,15 @@ type Step struct {
 	Reason   string
 	Deadline time.Time
 	Slot     string
+	Failure  *provisionrv1.Failure
 	Members  uint32
 }
 
 // Plan is what to do next.
 type Plan struct {
 	Steps []Step
-	// Waits describes what the change is waiting for, if anything.
-	Waits string
+	// Wait is why the change is held back. It is nil if the view of the pool says it all: machines are at work, or it is paused or halted.
+	Wait *provisionrv1.RolloutWait
 	// Held is set if the change waits for something that may need an operator, such as a failing machine.
 	Held string
 	// Wake is when the plan changes by the passing of time alone; zero means never.

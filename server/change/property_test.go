@@ -114,11 +114,13 @@ func (w *world) move() {
 			s.Want = change.Want{Kind: change.InPlace, Reason: "restart"}
 		}
 		if serves != s.Ready {
-			s.Ready, s.Reported, s.Since = serves, w.now, w.now
+			s.Ready, s.Down, s.Failure, s.Reported = true, false, nil, w.now
+			if !serves {
+				fail(s, step, "it does not start", w.now)
+			}
 		}
-		s.Failing = map[bool]string{false: "it does not start"}[serves]
-		s.UpToDate = serves && m.runs == s.Wanted
-		if s.UpToDate && s.Proven != s.Wanted {
+		s.AtRest = serves && m.runs == s.Wanted
+		if s.AtRest && s.Proven != s.Wanted {
 			s.Proven, s.ProvenAt, s.Reported = s.Wanted, w.now, w.now
 		}
 	}
@@ -179,8 +181,8 @@ func TestAnyHistory(t *testing.T) {
 			w.move()
 		}
 		for _, s := range w.Slots {
-			if !s.UpToDate || s.Proven != w.Generation || s.Turn != nil {
-				t.Fatalf("%s has generation %d of %d, right %v, turn %v: %s", s.Name, s.Proven, w.Generation, s.UpToDate, s.Turn, fmt.Sprint(w.Plan(w.now)))
+			if !s.AtRest || s.Proven != w.Generation || s.Turn != nil {
+				t.Fatalf("%s has generation %d of %d, right %v, turn %v: %s", s.Name, s.Proven, w.Generation, s.AtRest, s.Turn, fmt.Sprint(w.Plan(w.now)))
 			}
 		}
 		if quiet < 3 {

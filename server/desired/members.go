@@ -8,6 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -53,7 +54,7 @@ func (v *view) chunks(pool string) ([]part, error) {
 		member := v.member(slot, m)
 		member.Leaving = !state.IsMember(of, slot.GetIndex()) && v.s.FeatureLevel() >= state.LevelProven
 		chunk.Members = append(chunk.Members, member)
-		if dnszone.Ready(m) {
+		if poolview.Serves(m) {
 			ready.Members = append(ready.Members, &agentv1.Member{Index: slot.GetIndex()})
 		}
 	}

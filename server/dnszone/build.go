@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -106,7 +107,7 @@ func (v *view) fillRole(key roleKey) {
 
 func (v *view) addReady(g *group, pool *provisionrv1.Pool) {
 	for slot := range v.s.SlotsOf(pool.GetMetadata().GetName()) {
-		if Ready(v.s.Machine(slot.GetHolder())) {
+		if poolview.Serves(v.s.Machine(slot.GetHolder())) {
 			g.set(slot.GetMetadata().GetName(), true)
 		}
 	}
@@ -240,9 +241,4 @@ func Addresses(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 		addrs = appendHost(addrs, m.GetStatus().GetAddress())
 	}
 	return addrs
-}
-
-// Ready reports whether a machine belongs in its pool's shared names. It is false for nil, and for a machine about to reboot.
-func Ready(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && m.GetStatus().GetQuarantined() == "" && m.GetStatus().GetReboot() == nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -206,7 +207,7 @@ func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 	if pool == nil {
 		return
 	}
-	ready := Ready(holder)
+	ready := poolview.Serves(holder)
 	g := t.view.pools[poolName]
 	touched, unknown := g.set(name, ready)
 	if unknown {

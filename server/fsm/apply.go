@@ -169,6 +169,10 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 
 // event appends an event caused by this request. The machine may be nil.
 func (a *applier) event(reason, message string, warning bool, pool string, m *provisionrv1.Machine) {
+	a.addEvent(newEvent(reason, message, warning, pool, m))
+}
+
+func newEvent(reason, message string, warning bool, pool string, m *provisionrv1.Machine) *provisionrv1.Event {
 	e := &provisionrv1.Event{
 		Reason: reason, Message: clip(message, maxMessage), Warning: warning, Pool: pool,
 		Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
@@ -176,7 +180,7 @@ func (a *applier) event(reason, message string, warning bool, pool string, m *pr
 	if m != nil {
 		e.Pool = m.GetSpec().GetPool()
 	}
-	a.addEvent(e)
+	return e
 }
 
 func (a *applier) addEvent(e *provisionrv1.Event) {

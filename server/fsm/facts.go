@@ -64,6 +64,11 @@ func cleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 			out.SshHostKeys = append(out.SshHostKeys, valid(key))
 		}
 	}
+	for _, d := range f.GetFilesystems()[:min(len(f.GetFilesystems()), maxWarnings)] {
+		d = proto.CloneOf(d)
+		d.Path = clip(d.GetPath(), maxFact)
+		out.Filesystems = append(out.Filesystems, d)
+	}
 	if validVpnKey(f.GetVpnPublicKey()) {
 		out.VpnPublicKey = f.GetVpnPublicKey()
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -287,7 +288,7 @@ func TestReports(t *testing.T) {
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: "m-1", From: []provisionrv1.Phase{ready}, To: ready, ProvenGeneration: 1,
 	}}})
-	if s := state.PoolStatus(w.store.Read(), w.store.Read().Pool("a")); s.GetReady() != 1 || s.GetState() != state.PoolProgressing {
+	if s := poolview.Of(w.store.Read(), w.store.Read().Pool("a")).Status(); s.GetReady() != 1 || s.GetState() != poolview.StateProgressing {
 		t.Errorf("status %v", s)
 	}
 	w.die("m-1", ready)

@@ -72,7 +72,7 @@ func (a *applier) quarantine(id, reason string) *errs.Error {
 
 // leaveSharedNames marks DNS as changed, because a quarantined machine leaves its pool's shared names.
 func (a *applier) leaveSharedNames(m *provisionrv1.Machine) {
-	a.names = a.names || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+	a.names = a.names || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY || m.GetStatus().GetStillServes()
 }
 
 // sessionSeen invalidates the join token once the agent has shown that it holds the key.

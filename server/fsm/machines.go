@@ -132,6 +132,7 @@ func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 	}
 	s := m.Status
 	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_LAUNCHING, "asked of the provider", a.now, c.GetDeadline()
+	s.Failure = nil
 	s.Attempt, s.Launch, s.LaunchedAt = launch.GetAttempt(), launch, a.now
 	// A key is bound to the token of one attempt.
 	s.KeyFingerprint, s.CertificateSerial, s.SessionSeen, s.BootStage = "", "", false, ""

@@ -71,7 +71,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if !mayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
-	if c.GetInTurn() && before == provisionrv1.Phase_PHASE_READY {
+	if c.GetInTurn() {
 		if err := a.checkBudget(m); err != nil {
 			return err
 		}
@@ -81,6 +81,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		s.Since = a.now
 	}
 	s.Phase, s.Reason, s.Deadline = c.GetTo(), clip(c.GetReason(), maxMessage), c.GetDeadline()
+	a.setFailures(m, c)
 	if id := c.GetProviderId(); id != "" {
 		s.ProviderId = clip(id, maxDetail)
 	}
@@ -130,7 +131,7 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 // putGone stores a machine that is gone, and frees its resources.
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
-	s.Deadline = nil
+	s.Deadline, s.Failure, s.Warnings, s.StillServes = nil, nil, nil, false
 	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
 	if m.GetMetadata().GetDeleted() == nil {
 		m.Metadata.Deleted = a.now
@@ -172,7 +173,7 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 	if reason := m.GetStatus().GetReason(); reason != "" {
 		message += ": " + reason
 	}
-	a.event("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, "", m)
+	a.failureEvent("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, m, m.GetStatus().GetFailure())
 }
 
 // setAddresses records the addresses that the provider gave a machine. Empty arguments change nothing.

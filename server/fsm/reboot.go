@@ -29,10 +29,8 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Invalid, "the reboot of machine %s needs a deadline in the future", slot)
 	}
-	if s.GetPhase() == provisionrv1.Phase_PHASE_READY {
-		if err := a.checkBudget(m); err != nil {
-			return err
-		}
+	if err := a.checkBudget(m); err != nil {
+		return err
 	}
 	s.Reboot = &provisionrv1.Reboot{BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)

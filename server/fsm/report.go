@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -9,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/poolview"
 )
 
 // Limits on one report and on stored report data; the excess is dropped.
@@ -41,6 +43,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		if agent.ProvenHash != nil {
 			agent.ProvenHash = proto.String(clip(agent.GetProvenHash(), 128))
 		}
+		agent.Failure = cleanFailure(agent.GetFailure())
 		if agent.Reported == nil {
 			agent.Reported = a.now
 		}
@@ -66,7 +69,9 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	for _, e := range c.GetEvents()[:min(len(c.GetEvents()), maxReportEvents)] {
 		reported := cleanEvent(e)
 		reported.Machine, reported.Slot, reported.Pool = c.GetId(), m.GetSpec().GetSlot(), m.GetSpec().GetPool()
-		a.addEvent(reported)
+		if !a.countRepetition(reported) {
+			a.addEvent(reported)
+		}
 	}
 	return nil
 }
@@ -105,6 +110,7 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 	proof := &provisionrv1.Proof{
 		Machine: id, Assumption: assumption, Observer: observer, State: p.GetState(), Expected: clip(p.GetExpected(), maxDetail),
 		Found: clip(p.GetFound(), maxDetail), Remedy: clip(p.GetRemedy(), maxDetail), At: a.now, DesiredHash: clip(p.GetDesiredHash(), 128),
+		Failure: cleanFailure(p.GetFailure()), Holds: p.Holds,
 	}
 	if present != nil {
 		same := proto.CloneOf(proof)
@@ -138,12 +144,15 @@ func (a *applier) hasRoom(id, observer string) bool {
 
 // proofEvent records an event when an assumption fails or recovers on a machine in service.
 func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv1.Proof) {
-	failed := provisionrv1.ProofState_PROOF_STATE_FAILED
+	failed := func(p *provisionrv1.Proof) bool {
+		return p.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED && p.GetFailure().GetKind() != provisionrv1.FailureKind_FAILURE_KIND_STARTING
+	}
 	slot := m.GetSpec().GetSlot()
 	switch {
-	case after.GetState() == failed && before.GetState() != failed:
-		a.event("ProofFailed", fmt.Sprintf("%s does not hold on %s: expected %s, found %s", after.GetAssumption(), slot, after.GetExpected(), after.GetFound()), true, "", m)
-	case after.GetState() != failed && before.GetState() == failed:
+	case failed(after) && !failed(before):
+		what := cmp.Or(poolview.Line(after.GetFailure()), fmt.Sprintf("expected %s, found %s", after.GetExpected(), after.GetFound()))
+		a.failureEvent("ProofFailed", fmt.Sprintf("%s does not hold on %s: %s", after.GetAssumption(), slot, what), true, m, after.GetFailure())
+	case after.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED && failed(before):
 		a.event("ProofRecovered", fmt.Sprintf("%s holds again on %s", after.GetAssumption(), slot), false, "", m)
 	}
 }
@@ -153,7 +162,7 @@ func cleanEvent(e *provisionrv1.Event) *provisionrv1.Event {
 	c := &provisionrv1.Event{
 		Time: e.GetTime(), Reason: clip(e.GetReason(), maxName), Message: clip(e.GetMessage(), maxMessage), Warning: e.GetWarning(),
 		Pool: clip(e.GetPool(), maxName), Machine: clip(e.GetMachine(), maxName), Slot: clip(e.GetSlot(), maxName),
-		Caller: e.GetCaller(), RequestId: clip(e.GetRequestId(), maxName),
+		Caller: e.GetCaller(), RequestId: clip(e.GetRequestId(), maxName), Failure: cleanFailure(e.GetFailure()),
 	}
 	if c.Time != nil && !c.Time.IsValid() {
 		c.Time = nil

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -43,17 +44,20 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	}
 	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
 	pool.Rollout = r
-	a.Put(&provisionrv1.Revision{Pool: pool.GetMetadata().GetName(), Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller()})
+	a.Put(&provisionrv1.Revision{
+		Pool: pool.GetMetadata().GetName(), Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller(),
+		Undo: a.request.GetCommand().GetApplyObjects().GetUndo(),
+	})
 	a.forgetRevisions(pool)
 }
 
 // continueTrial carries the trial's state over to a generation with the same machine configuration, for example after scaling.
 func (a *applier) continueTrial(present, pool *provisionrv1.Pool, r *provisionrv1.Rollout) {
 	before := present.GetRollout()
-	if before == nil || !proto.Equal(ofMachines(present.GetSpec()), ofMachines(pool.GetSpec())) {
+	if before == nil || !state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
 		return
 	}
-	r.Halted, r.Failed = before.GetHalted(), before.GetFailed()
+	r.Halted, r.Failed, r.Failure = before.GetHalted(), before.GetFailed(), before.GetFailure()
 	if before.GetApproved() == present.GetMetadata().GetGeneration() {
 		r.Approved = pool.GetMetadata().GetGeneration()
 	}
@@ -71,24 +75,15 @@ func (a *applier) serves(pool string) bool {
 
 // triedBefore reports whether the pool's machine configuration equals that of its settled generation, or of one proven on all machines.
 func (a *applier) triedBefore(present, pool *provisionrv1.Pool) bool {
-	asked := ofMachines(pool.GetSpec())
-	if proto.Equal(asked, ofMachines(a.PoolAt(present, state.Wanted(present, nil)).GetSpec())) {
+	if state.SameForMachines(pool.GetSpec(), a.PoolAt(present, state.Wanted(present, nil)).GetSpec()) {
 		return true
 	}
 	for r := range a.Revisions(pool.GetMetadata().GetName()) {
-		if r.GetProven() && proto.Equal(asked, ofMachines(r.GetSpec())) {
+		if r.GetProven() && state.SameForMachines(pool.GetSpec(), r.GetSpec()) {
 			return true
 		}
 	}
 	return false
-}
-
-// ofMachines returns a copy of a spec without the fields that do not affect machines.
-func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
-	s = proto.CloneOf(s)
-	s.Size, s.MinSize, s.Safety, s.Rollout, s.Records, s.Endpoints = 0, nil, nil, nil, nil, nil
-	s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = nil, nil, nil, nil
-	return s
 }
 
 // forgetRevisions drops the oldest revisions beyond the bound, except those that machines have, the last that was proven, and the
@@ -184,12 +179,12 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Invalid, "the turn of machine %s needs a deadline in the future", slot)
 	}
-	if s.GetPhase() == provisionrv1.Phase_PHASE_READY {
-		if err := a.checkBudget(m); err != nil {
-			return err
-		}
-	} else if repairing := a.repairing(pool); repairing >= max(1, state.MaxUnavailable(pool)) {
-		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, repairing)
+	view := a.view(pool)
+	if err := view.RefuseInterruption(m); err != nil {
+		return err
+	}
+	if s.GetPhase() != provisionrv1.Phase_PHASE_READY && !view.Budget.MayRepair() {
+		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, view.Budget.Repairing)
 	}
 	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)
@@ -201,25 +196,30 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 // decisions each see the other's machine as ready.
 func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	pool := a.Pool(m.GetSpec().GetPool())
-	if pool == nil || m.GetStatus().GetTurn() != nil {
+	if pool == nil {
 		return nil
 	}
-	if away, most := a.Away(pool, m.GetMetadata().GetName()), state.MaxUnavailable(pool); away >= most {
-		return errs.New(errs.Conflict, "machine %s is not interrupted: %d others of its pool do not serve, and its safety.maxUnavailable is %d",
-			m.GetSpec().GetSlot(), away, most).WithHint("wait until they are ready, or allow more in the pool")
-	}
-	return nil
+	return a.view(pool).RefuseInterruption(m)
 }
 
-// repairing counts a pool's machines that have a turn and are not ready.
-func (a *applier) repairing(pool *provisionrv1.Pool) int {
-	n := 0
+// view returns the view of a pool. Below [state.LevelFailures] it counts as the servers of that time do, which must reach the same
+// state: no slot that has never served, and the turns of machines that are leaving.
+func (a *applier) view(pool *provisionrv1.Pool) *poolview.Pool {
+	view := poolview.Of(&a.Snapshot, pool)
+	if a.FeatureLevel() >= state.LevelFailures {
+		return view
+	}
+	for slot := range view.Slots() {
+		slot.Needed = slot.Served
+		view.Set(slot)
+	}
+	view.Budget.Repairing = 0
 	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
 		if s := m.GetStatus(); s.GetTurn() != nil && s.GetPhase() != provisionrv1.Phase_PHASE_READY {
-			n++
+			view.Budget.Repairing++
 		}
 	}
-	return n
+	return view
 }
 
 func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
@@ -251,11 +251,18 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 		return err
 	}
 	name, r := c.GetPool(), pool.Rollout
+	if c.GetWait() != nil {
+		a.publishWait(pool, c.GetWait())
+		return nil
+	}
 	record := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
 	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
-		r.Failed = clip(c.GetFailed(), maxName)
+		r.Failed, r.Failure = clip(c.GetFailed(), maxName), cleanFailure(c.GetFailure())
 		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {
-			record("RolloutHalted", fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted()), true)
+			message := fmt.Sprintf("generation %d of pool %s is halted: %s", pool.GetMetadata().GetGeneration(), name, r.GetHalted())
+			e := newEvent("RolloutHalted", message, true, name, nil)
+			e.Failure = r.GetFailure()
+			a.addEvent(e)
 		} else {
 			r.Since = a.now
 			record("RolloutResumed", fmt.Sprintf("generation %d of pool %s is resumed", pool.GetMetadata().GetGeneration(), name), false)
@@ -273,7 +280,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 		record("RolloutApproved", fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name), false)
 	}
 	if generation := pool.GetMetadata().GetGeneration(); c.GetAtOnce() && r.GetAtOnce() != generation {
-		r.Settled, r.AtOnce, r.Halted, r.Failed = generation, generation, "", ""
+		r.Settled, r.AtOnce, r.Halted, r.Failed, r.Failure = generation, generation, "", "", nil
 		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
 	}
 	if c.GetDone() {
@@ -284,6 +291,21 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	}
 	a.Put(pool)
 	return nil
+}
+
+// publishWait stores why the leader holds a pool's change back. The pool keeps its version, so that no conditional write fails for it.
+func (a *applier) publishWait(pool *provisionrv1.Pool, w *provisionrv1.RolloutWait) {
+	before := pool.Rollout.GetWait()
+	pool.Metadata, pool.Rollout.Wait = a.Pool(pool.GetMetadata().GetName()).GetMetadata(), nil
+	if w.GetKind() != provisionrv1.WaitKind_WAIT_KIND_UNSPECIFIED {
+		pool.Rollout.Wait = &provisionrv1.RolloutWait{
+			Kind: w.GetKind(), Slot: clip(w.GetSlot(), maxName), Message: clip(w.GetMessage(), maxDetail), Since: a.now, Until: w.GetUntil(),
+		}
+		if before.GetKind() == w.GetKind() && before.GetSlot() == w.GetSlot() {
+			pool.Rollout.Wait.Since = before.GetSince()
+		}
+	}
+	a.Put(pool)
 }
 
 // setMembers moves the number of members one step towards the pool's size.
@@ -309,7 +331,9 @@ func (a *applier) proveRevision(pool *provisionrv1.Pool) {
 	if r == nil {
 		r = &provisionrv1.Revision{Pool: name, Generation: generation, Spec: pool.GetSpec(), At: pool.GetRollout().GetSince()}
 	}
-	a.Put(&provisionrv1.Revision{Pool: name, Generation: generation, Spec: r.GetSpec(), At: r.GetAt(), Caller: r.GetCaller(), Proven: true})
+	r = state.ShallowCopy(r)
+	r.Proven = true
+	a.Put(r)
 	a.event("RolloutDone", fmt.Sprintf("generation %d is proven on all machines of pool %s", generation, name), false, name, nil)
 }
 

@@ -54,7 +54,11 @@ const (
 	EndTurn   Op = "end turn"
 	// Steer halts, resumes, resizes or completes a rollout: Pool, Steer.
 	Steer Op = "steer"
-	// Undo reverts a pool to its last proven generation: Pool, Generation, Reason.
+	// Publish stores why a rollout is held back: Pool, Steer.
+	Publish Op = "publish"
+	// Knock tries the ports of a machine whose agent is silent: Machine, Ports.
+	Knock Op = "knock"
+	// Undo reverts a pool to its last proven generation: Pool, Generation, Undo.
 	Undo Op = "undo"
 	// Examine runs a pool's checks on its machines: Pool.
 	Examine Op = "examine"
@@ -102,6 +106,8 @@ type Action struct {
 	Machines []string
 	Since    *timestamppb.Timestamp
 	Steer    *raftlogv1.SteerRollout
+	Undo     *provisionrv1.Undo
+	Ports    []uint32
 	History  scaling.History
 	// Later makes Reboot only commit the intent. The agent is asked after the machine has drained.
 	Later bool
@@ -112,7 +118,7 @@ func (a Action) Key() string {
 	switch a.Op {
 	case Create, HandOver:
 		return fmt.Sprintf("slot/%s-%d", a.Pool, a.Index)
-	case Notice, Identify:
+	case Notice, Identify, Knock:
 		return string(a.Op) + "/" + a.Machine
 	case EnsureFirewall, DeleteFirewall:
 		return "firewall/" + a.Provider + "/" + a.Pool
@@ -120,7 +126,7 @@ func (a Action) Key() string {
 		return "network/" + a.Network
 	case Release, Steer, Undo:
 		return "rollout/" + a.Pool
-	case Examine, UpgradeAgent, Survey, Autoscale, Expire:
+	case Publish, Examine, UpgradeAgent, Survey, Autoscale, Expire:
 		return string(a.Op) + "/" + a.Pool
 	case Say:
 		return "say/" + a.Event.GetReason() + "/" + a.Event.GetPool() + "/" + a.Event.GetMachine() + "/" + a.Event.GetMessage()
@@ -159,6 +165,8 @@ func (a Action) String() string {
 		return strings.TrimSpace(fmt.Sprintf("%s %s %s", a.Op, a.Pool, strings.Join(a.Machines, " ")))
 	case Steer:
 		return fmt.Sprintf("steer %s: %s", a.Pool, describeSteering(a.Steer))
+	case Publish:
+		return fmt.Sprintf("publish %s: %s", a.Pool, a.Steer.GetWait().GetMessage())
 	case BeginTurn:
 		return fmt.Sprintf("begin turn of %s: %s", a.Machine, a.Reason)
 	case Reboot:

@@ -90,8 +90,7 @@ func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err er
 	ctx = context.WithoutCancel(ctx)
 	switch provider.KindOf(err) {
 	case provider.Invalid:
-		set := setPhase(m, failed, "the provider cannot supply it: "+err.Error(), time.Time{})
-		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
+		set := failedPhase(m, "the provider cannot supply it: "+err.Error(), time.Now())
 		return result{err: c.propose(ctx, phaseCommand(set))}
 	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
 		c.waitFor(ctx, m, describeError(err))
@@ -113,13 +112,14 @@ func describeError(err error) string { return kindName(err) + ": " + err.Error()
 
 // waitFor shows in the machine's status why it is waiting. This is best effort.
 func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what string) {
-	why := state.Waiting + what
-	now := c.Store.Read().Machine(m.GetMetadata().GetName()).GetStatus()
-	if now.GetReason() == why || now.GetPhase() != m.GetStatus().GetPhase() || now.GetAttempt() != m.GetStatus().GetAttempt() {
+	now := c.Store.Read().Machine(m.GetMetadata().GetName())
+	if now.GetStatus().GetPhase() != m.GetStatus().GetPhase() || now.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
 		return
 	}
-	set := setPhase(m, now.GetPhase(), why, time.Time{})
-	set.Deadline = now.GetDeadline()
+	set := blocked(now, what, time.Now(), c.storesFailures())
+	if set == nil {
+		return
+	}
 	if err := c.propose(ctx, phaseCommand(set)); err != nil {
 		c.Logger.Debug("cannot record why a machine waits", "machine", m.GetMetadata().GetName(), "error", err)
 	}

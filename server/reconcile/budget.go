@@ -7,13 +7,16 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// budget limits how many machines of a pool repairs and rollouts together may take out of service.
+// budget is one pool in one plan. It decides what the pool's [poolview.Budget] is spent on.
 type budget struct {
 	pool   *provisionrv1.Pool
 	safety safety
+	// view includes what only the leader knows, and what this plan has decided so far.
+	view *poolview.Pool
 	// slots holds the pool's member slots that have at least one machine, by index.
 	slots map[uint32]*slot
 	// failures counts the machines that failed to come up, by index and generation.
@@ -22,14 +25,13 @@ type budget struct {
 	tried map[uint32]bool
 	// past caches earlier generations of the pool.
 	past map[uint64]*provisionrv1.Pool
-	// unready counts slots without a ready machine. leaving counts machines in slots that were scaled away.
-	unready, leaving int
+	// leaving counts machines in slots that were scaled away.
+	leaving int
 	// leavers are scaled-away machines that keep running until the remaining members are reconfigured.
 	leavers []*provisionrv1.Machine
-	// replacing counts slots whose machine was removed and whose replacement is not ready yet.
-	replacing int
-	// taken counts the ready machines that hand over to their heirs in this plan.
-	taken int
+	// watched holds until when machines are watched, by id. firstWave is made on demand.
+	watched   map[string]time.Time
+	firstWave *bool
 	// lost holds the machines that are out of service and queued for replacement.
 	lost []candidate
 }
@@ -46,10 +48,11 @@ type candidate struct {
 	since   time.Time
 }
 
-// newBudget counts a pool's unavailable machines. p.holders and p.heirs must be set for that pool.
+// newBudget sorts a pool's machines into slots. p.holders and p.heirs must be set for that pool.
 func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) *budget {
 	b := &budget{
 		pool: pool, safety: safetyOf(pool), slots: map[uint32]*slot{}, failures: map[try]int{}, tried: map[uint32]bool{}, past: map[uint64]*provisionrv1.Pool{},
+		view: poolview.Of(p.Snapshot, pool), watched: map[string]time.Time{},
 	}
 	for _, m := range machines {
 		index, phase := m.GetSpec().GetIndex(), m.GetStatus().GetPhase()
@@ -72,13 +75,11 @@ func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Ma
 		}
 		switch id := m.GetMetadata().GetName(); {
 		case phase == gone:
-			s.former = true
 		case p.holders[id] != nil:
 			s.holder = m
 		case p.heirs[id]:
 			s.heir = m
 		default:
-			s.former = true
 			s.leaving++
 		}
 		if release := m.GetStatus().GetRelease(); release == pool.GetMetadata().GetGeneration() {
@@ -86,27 +87,26 @@ func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Ma
 		}
 	}
 	for number := range state.Numbers(pool) {
-		s := b.slots[number]
-		if s == nil {
-			b.unready++
-			continue
+		if s := b.slots[number]; s != nil {
+			p.checkNeedsHeir(b, s)
 		}
-		status := s.holder.GetStatus()
-		if status.GetPhase() != ready || status.GetReboot() != nil || status.GetTurn() != nil || p.recall(s.holder.GetMetadata().GetName()).MayInterrupt {
-			b.unready++
+		if s := b.view.Slot(number); s.Ready && s.Turn == nil && p.recall(s.Holder.GetMetadata().GetName()).MayInterrupt {
+			b.change(number, func(s *poolview.Slot) { s.Interrupting = true })
 		}
-		switch status.GetPhase() {
-		case ready, degraded, unreachable, failed:
-		case draining, terminating:
-			b.replacing++
-		default:
-			if s.former {
-				b.replacing++
-			}
-		}
-		p.checkNeedsHeir(b, s)
 	}
 	return b
+}
+
+// change updates a slot of the view with what the state does not show yet.
+func (b *budget) change(index uint32, edit func(*poolview.Slot)) {
+	s := b.view.Slot(index)
+	edit(&s)
+	b.view.Set(s)
+}
+
+// countReplacement notes that a slot's machine is being exchanged.
+func (b *budget) countReplacement(index uint32) {
+	b.change(index, func(s *poolview.Slot) { s.Replacing = true })
 }
 
 // poolAt returns the pool as it was at a generation.
@@ -159,7 +159,7 @@ func (b *budget) queueIfLost(p *planner, m *provisionrv1.Machine) {
 		return
 	}
 	silentFor := func(d time.Duration) bool { return p.due(seen.SilentSince.Add(d)) }
-	confirmedDown := listing.Known && !p.recall(id).DownSince.IsZero() && !listing.running(id) && listing.Started.After(status.GetSince().AsTime())
+	confirmedDown := p.stopped(m) && listing.Started.After(status.GetSince().AsTime())
 	switch {
 	case !silentFor(b.safety.silentAfter):
 	case p.rebooting(m) && !silentBeforeReboot(m, seen):
@@ -200,11 +200,11 @@ func (b *budget) spend(p *planner) {
 			}
 			continue
 		}
-		if b.replacing >= b.safety.maxUnavailable {
+		if !b.view.Budget.MayReplace() {
 			held++
 			continue
 		}
-		b.replacing++
+		b.countReplacement(c.machine.GetSpec().GetIndex())
 		to := terminating // A lost machine cannot drain.
 		if c.machine.GetStatus().GetPhase() != unreachable {
 			to = p.exitPhase(b, c.machine)

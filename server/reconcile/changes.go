@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -21,6 +25,7 @@ func (b *budget) planRollout(p *planner) {
 	if plan.Held != "" {
 		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
 	}
+	b.publishWait(p, plan.Wait)
 	steer := func(s *raftlogv1.SteerRollout) {
 		s.Pool, s.Generation = name, generation
 		p.add(Action{Op: Steer, Pool: name, Steer: s})
@@ -34,11 +39,11 @@ func (b *budget) planRollout(p *planner) {
 		case change.Release:
 			p.add(Action{Op: Release, Pool: name, Generation: generation, Machines: s.Machines})
 		case change.Halt:
-			steer(&raftlogv1.SteerRollout{Halted: &s.Reason, Failed: s.Slot})
+			steer(&raftlogv1.SteerRollout{Halted: &s.Reason, Failed: s.Slot, Failure: s.Failure})
 		case change.Resume:
 			steer(&raftlogv1.SteerRollout{Halted: new(string)})
 		case change.Undo:
-			p.add(Action{Op: Undo, Pool: name, Generation: generation, Reason: s.Reason})
+			p.add(Action{Op: Undo, Pool: name, Generation: generation, Undo: &provisionrv1.Undo{Reason: s.Reason, Slot: s.Slot, Failure: s.Failure}})
 		case change.Resize:
 			steer(&raftlogv1.SteerRollout{Members: &s.Members})
 		case change.Done:
@@ -47,6 +52,21 @@ func (b *budget) planRollout(p *planner) {
 			p.add(Action{Op: Examine, Pool: name})
 		}
 	}
+}
+
+// rewordAfter is the least time before a wait is published again only because its words have changed.
+const rewordAfter = 10 * time.Second
+
+// publishWait plans to store why the pool's change is held back, so that every server can say so. wait may be nil.
+func (b *budget) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
+	name, before := b.pool.GetMetadata().GetName(), b.pool.GetRollout().GetWait()
+	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
+	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(rewordAfter))) {
+		return
+	}
+	p.add(Action{Op: Publish, Pool: name, Steer: &raftlogv1.SteerRollout{
+		Pool: name, Generation: b.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
+	}})
 }
 
 // interrupt starts a machine's turn: a replacement, a reboot or a change in place.
@@ -72,10 +92,13 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 // rolloutInput builds the input for package change.
 func (b *budget) rolloutInput(p *planner) change.Pool {
 	c := change.Of(p.Snapshot, b.pool)
-	c.Leaving, c.Taken, c.Health = b.leaving, b.taken, p.Health[c.Name]
+	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
 	c.Done = c.Done || !p.hasTurns
-	for number := range state.Numbers(b.pool) {
-		c.Slots = append(c.Slots, b.rolloutSlot(p, number))
+	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
+	for s := range b.view.Slots() {
+		if s.Member {
+			c.Slots = append(c.Slots, b.rolloutSlot(p, s, proven))
+		}
 	}
 	for _, m := range b.leavers {
 		if done, _ := p.drained(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
@@ -87,68 +110,74 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 
 // allUpToDate reports whether every member of the pool is up to date and none has a turn.
 func (b *budget) allUpToDate(p *planner) bool {
-	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s change.Slot) bool { return !s.UpToDate || s.Turn != nil })
+	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s change.Slot) bool { return !s.AtRest || s.Turn != nil })
 }
 
-func (b *budget) rolloutSlot(p *planner, index uint32) change.Slot {
-	s := b.slots[index]
-	if s == nil {
-		s = &slot{}
-	}
-	out := change.Slot{Name: fmt.Sprintf("%s-%d", b.pool.GetMetadata().GetName(), index), Index: index, Wanted: b.generationOf(index), Served: !p.hasTurns || p.served[index]}
-	m := s.holder
-	if m == nil {
-		return out
-	}
+// rolloutSlot adds what only the leader knows to a slot of the view. proven is the last generation that was proven on all machines.
+func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) change.Slot {
+	out, m := change.Slot{Slot: view}, view.Holder
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	phase := status.GetPhase()
-	switch phase {
-	case converging, ready, degraded, unreachable:
-		out.Machine = id
-	case draining, terminating:
-		out.Away = true
-		return out
-	default:
+	if phase := status.GetPhase(); phase < converging || phase > unreachable {
+		// A rollout waits for a machine that is coming up or leaving, and leaves its failures to the repair.
+		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = b.generationOf(view.Index), 0, nil, nil, false
 		return out
 	}
-	settled := p.settled(m)
-	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
-	out.Wanted, out.Proven, out.ProvenAt = state.Wanted(b.pool, m), status.GetProvenGeneration(), status.GetProvenAt().AsTime()
-	if !p.hasTurns {
-		out.Proven = out.Wanted // This feature level does not record proven generations.
+	s, known, settled := b.slots[view.Index], p.recall(id), p.settled(m)
+	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
+	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, b.watched[id]
+	if f, diagnosed := p.failures[id]; diagnosed {
+		out.Failure = f
 	}
-	out.Reported, out.Turn = status.GetAgent().GetReported().AsTime(), status.GetTurn()
 	if w, ok := p.works[id]; ok && w.Settles {
 		// Check results from before the workflow step ended are stale.
 		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
 	}
-	out.Away = status.GetReboot() != nil || phase == ready && out.Turn == nil && p.recall(id).MayInterrupt
-	// An agent that predates turns may interrupt its service whenever it converges.
-	out.Ready = phase == ready && (settled || p.hasTurns && !out.IgnoresTurns)
-	out.Served = out.Served || phase == ready
+	if !p.hasTurns {
+		out.Proven = out.Wanted // This feature level does not record proven generations.
+	}
+	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
+	if !settled && (!p.hasTurns || out.IgnoresTurns) {
+		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
+	}
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
-	if !p.busy[id] && (out.Ready || phase == degraded) {
+	if !p.busy[id] && (out.Ready || status.GetPhase() == degraded) {
 		out.Want = b.want(p, s)
 	}
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
-	out.UpToDate = phase == ready && settled && !p.busy[id] && !p.behind(b, m) && out.Want.Kind == change.Nothing && status.GetReboot() == nil
-	switch {
-	case phase == degraded || phase == unreachable:
-		out.Failing, out.Since, out.Silent = cmp.Or(status.GetReason(), state.PhaseName(phase)), status.GetSince().AsTime(), phase == unreachable
-	case status.GetAgent().GetFailed():
-		out.Failing, out.Since = status.GetAgent().GetMessage(), p.recall(id).BehindSince
-	case phase == ready && settled && p.behind(b, m):
-		if v, why := p.judge(b.poolFor(p, m), m); v == unmet {
-			out.Failing, out.Since = why, later(p.recall(id).BehindSince, status.GetAgent().GetReported().AsTime())
-		}
-	}
-	if s.outdated != "" && b.failures[try{index, out.Wanted}] == 0 {
+	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != change.Nothing || status.GetReboot() != nil
+	out.AtRest = view.Ready && settled && !pending
+	if s.outdated != "" && b.failures[try{view.Index, out.Wanted}] == 0 {
 		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
 		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
-	} else if !out.UpToDate {
-		out.Behind = p.recall(id).BehindSince
+	} else if !out.AtRest {
+		out.Behind = known.BehindSince
 	}
 	return out
+}
+
+// watching reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
+// to a first wave and has started a service, which may yet crash.
+func (b *budget) watching(p *planner, m *provisionrv1.Machine) bool {
+	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
+	known := p.recall(id)
+	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(b.pool, m) {
+		return false
+	}
+	if b.firstWave == nil {
+		proven := 0
+		for s := range b.view.Slots() {
+			if s.Proven == b.pool.GetMetadata().GetGeneration() {
+				proven++
+			}
+		}
+		b.firstWave = new(proven < change.UpTo(policy.GetWaves(), int(state.Members(b.pool)), 0))
+	}
+	until := cmp.Or(known.SteadySince, p.now).Add(change.Watch(policy))
+	if !*b.firstWave || p.due(until) {
+		return false
+	}
+	b.watched[id] = until
+	return true
 }
 
 // want returns the interruption that a slot's machine needs, if any.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
@@ -60,7 +61,7 @@ func TestNoChoice(t *testing.T) {
 		w.Start(ctx, nil)
 		w.Pool("web", 1, types("s1.small", "s1.medium"))
 		w.Until("the pool says why it waits", func(s *state.Snapshot) bool {
-			return strings.Contains(state.PoolStatus(s, s.Pool("web")).GetMessage(), "web-1 is waiting: no capacity: none of s1.small in sim-a, s1.medium in sim-a")
+			return strings.Contains(poolview.Of(s, s.Pool("web")).Status().GetMessage(), "web-1 is waiting: no capacity: none of s1.small in sim-a, s1.medium in sim-a")
 		})
 		first := w.Machines("web")[0].GetMetadata().GetName()
 		time.Sleep(40 * time.Minute)
@@ -108,7 +109,7 @@ func TestResolveErrors(t *testing.T) {
 				if w.events(want) == 0 || len(w.cloud.Instances()) > 0 {
 					t.Errorf("%d events %s:\n%s", w.events(want), want, w.Describe())
 				}
-				if message := state.PoolStatus(w.Read(), w.Read().Pool("web")).GetMessage(); !strings.Contains(message, "as the test says") {
+				if message := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); !strings.Contains(message, "as the test says") {
 					t.Errorf("the pool says %q", message)
 				}
 				w.cloud.SetFault(nil)
@@ -134,7 +135,7 @@ func TestUnauthorized(t *testing.T) {
 		if n := w.events("ProviderUnauthorized"); n != 1 {
 			t.Errorf("%d events", n)
 		}
-		if message := state.PoolStatus(w.Read(), w.Read().Pool("web")).GetMessage(); !strings.Contains(message, "no credentials in the chain") {
+		if message := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); !strings.Contains(message, "no credentials in the chain") {
 			t.Errorf("the pool says %q", message)
 		}
 		off.Store(true)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -39,8 +38,8 @@ func (p *planner) diskObstacle(m *provisionrv1.Machine) string {
 
 // showWaiting shows in a pending machine's status why it is not launched.
 func (p *planner) showWaiting(m *provisionrv1.Machine, why string) {
-	if m.GetStatus().GetPhase() == pending && m.GetStatus().GetReason() != state.Waiting+why {
-		p.move(m, pending, state.Waiting+why, time.Time{})
+	if set := blocked(m, why, p.now, p.storesFailures); set != nil && m.GetStatus().GetPhase() == pending {
+		p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
 	}
 }
 

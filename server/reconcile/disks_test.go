@@ -8,6 +8,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
@@ -86,7 +87,7 @@ func TestDiskOfAnotherZone(t *testing.T) {
 		before := w.disks(t)["db-1"]
 		w.Pool("db", 1, keeping(2), in("sim-a"))
 		w.Until("the pool says what it waits for", func(s *state.Snapshot) bool {
-			message := state.PoolStatus(s, s.Pool("db")).GetMessage()
+			message := poolview.Of(s, s.Pool("db")).Status().GetMessage()
 			return strings.Contains(message, "disk 2 of db-1 ("+before.GetId()+") is in zone sim-b, and machines are offered in sim-a")
 		})
 		w.Pool("db", 1, keeping(2))

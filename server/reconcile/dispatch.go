@@ -65,6 +65,9 @@ func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) t
 
 // boundOf returns the semaphore that limits this kind of call at the provider, and until when such calls are paused.
 func (t *term) boundOf(a Action) (chan struct{}, time.Time) {
+	if a.Op == Knock {
+		return t.knocks, time.Time{}
+	}
 	account := t.accounts[a.Provider]
 	if account == nil {
 		return nil, time.Time{}

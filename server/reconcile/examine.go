@@ -73,14 +73,16 @@ func (c caller) undo(ctx context.Context, a Action) error {
 	back := &provisionrv1.Pool{ApiVersion: pool.GetApiVersion(), Kind: pool.GetKind(), Spec: spec, Metadata: &provisionrv1.Metadata{
 		Name: a.Pool, Labels: pool.GetMetadata().GetLabels(), Annotations: pool.GetMetadata().GetAnnotations(), Version: pool.GetMetadata().GetVersion(),
 	}}
+	why := state.ShallowCopy(a.Undo)
+	why.To = proven.GetGeneration()
 	err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{
-		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: back}}},
+		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: back}}}, Undo: why,
 	}}})
 	if err != nil {
 		return err
 	}
 	return c.propose(ctx, eventCommand(&provisionrv1.Event{
-		Reason: "RolloutUndone", Warning: true, Pool: a.Pool,
-		Message: "the pool was reverted to its last proven generation: " + a.Reason,
+		Reason: "RolloutUndone", Warning: true, Pool: a.Pool, Failure: why.GetFailure(),
+		Message: "the pool was reverted to its last proven generation: " + why.GetReason(),
 	}))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -62,6 +63,8 @@ func (c caller) execute(ctx context.Context, a Action) result {
 		return c.autoscale(ctx, a)
 	case Undo:
 		return result{err: c.undo(ctx, a)}
+	case Knock:
+		return c.knock(ctx, a)
 	case Leave:
 		return c.leave(ctx, a)
 	case UpgradeAgent:
@@ -106,7 +109,7 @@ func (c caller) command(a Action) (*raftlogv1.Command, error) {
 		}}}, nil
 	case EndTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
-	case Steer:
+	case Steer, Publish:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
 	case Expire:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ExpirePool{ExpirePool: &raftlogv1.ExpirePool{Pool: a.Pool}}}, nil
@@ -118,8 +121,14 @@ func (c caller) command(a Action) (*raftlogv1.Command, error) {
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
 }
 
-// propose commits a command with a new request id.
+// storesFailures reports whether all servers support failures as values.
+func (c caller) storesFailures() bool { return c.Store.Read().FeatureLevel() >= state.LevelFailures }
+
+// propose commits a command with a new request id. While older servers remain, it leaves out the failures.
 func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
+	if !c.storesFailures() {
+		state.Lower(command, state.LevelFailures-1)
+	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := c.Leadership.Do(ctx, c.Loop.caller, rand.Text(), command)
@@ -166,14 +175,14 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	}
 	set := setPhase(m, booting, "the instance was created", deadline.AsTime())
 	if c.capabilities.Adopted {
-		set.Reason, set.Deadline = state.Waiting+"provisionr machine adopt "+m.GetSpec().GetSlot(), nil
+		set.Failure = obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
+		set.Reason, set.Deadline, set.Failure.Next = poolview.Line(set.Failure), nil, "nothing until a machine is adopted"
 	}
 	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
 	switch address := instance.Address.Unmap(); {
 	case !address.IsValid():
 	case assigned && address.String() != m.GetStatus().GetAddress():
-		set = setPhase(m, failed, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Time{})
-		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
+		set = failedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
 	case !assigned:
 		set.Address = address.String()
 		set.Address6 = address6(instance)
@@ -192,8 +201,7 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 	r := result{err: err, event: launchDelayed(m, describeError(err))}
 	switch provider.KindOf(err) {
 	case provider.Invalid:
-		set := setPhase(m, failed, "the provider rejected the launch: "+err.Error(), time.Time{})
-		set.Evidence = &provisionrv1.BootEvidence{Taken: timestamppb.New(time.Now())}
+		set := failedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
 		// The cached offer may name something that no longer exists, such as a deleted group.
 		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
 	case provider.NoCapacity, provider.QuotaExceeded:

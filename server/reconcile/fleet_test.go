@@ -13,6 +13,7 @@ import (
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
@@ -81,7 +82,7 @@ func (f *fleet) survives(id, text string) {
 	if f.deleted(id)(nil) {
 		f.t.Fatalf("%s was deleted:\n%s", id, f.Describe())
 	}
-	if got := strings.Join(state.PoolStatus(f.Read(), f.Read().Pool("ci")).GetOutlook(), "\n"); !strings.Contains(got, text) {
+	if got := strings.Join(poolview.Of(f.Read(), f.Read().Pool("ci")).Status().GetOutlook(), "\n"); !strings.Contains(got, text) {
 		f.t.Errorf("the outlook lacks %q:\n%s", text, got)
 	}
 }
@@ -143,7 +144,7 @@ func TestRestartWaitsForTheJob(t *testing.T) {
 		f.survives(id, "1 busy")
 		f.Pool("ci", 1, withJobs, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/a"}} })
 		f.survives(id, "1 busy")
-		if status := state.PoolStatus(f.Read(), f.Read().Pool("ci")); f.events("TurnBegun") > 0 || status.GetBehind() != 1 {
+		if status := poolview.Of(f.Read(), f.Read().Pool("ci")).Status(); f.events("TurnBegun") > 0 || status.GetBehind() != 1 {
 			t.Errorf("the busy machine did not wait: %v", status)
 		}
 		f.answer("ci-1", "busy", 1)

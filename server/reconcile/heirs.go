@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -21,8 +22,7 @@ var nameProofs = []string{"dns.forward", "dns.reverse"}
 type slot struct {
 	// holder has the slot's name and heir will take it over. Either may be nil.
 	holder, heir *provisionrv1.Machine
-	// former is set if an earlier machine of the slot is gone or being removed. leaving counts those that still exist.
-	former  bool
+	// leaving counts the slot's earlier machines that still exist.
 	leaving int
 	// noticed and outdated are the reasons why the holder needs an heir.
 	noticed, outdated string
@@ -129,7 +129,7 @@ func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
 		if proof.GetObserver() != id || slices.Contains(nameProofs, proof.GetAssumption()) {
 			continue
 		}
-		if state.Objection(proof, b.pool.GetSpec().GetVerify().GetUnprovable()) != "" {
+		if poolview.Objection(proof, b.pool.GetSpec().GetVerify().GetUnprovable()) != nil {
 			return false
 		}
 		own++
@@ -140,31 +140,30 @@ func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
 // planHeirs plans to create heirs and to hand slots over to them. Heirs for machines that the provider will reclaim count against
 // maxUnavailable, but one is always allowed. Other heirs count against maxSurge.
 func (b *budget) planHeirs(p *planner) {
-	limit := max(1, b.safety.maxUnavailable)
 	announced, surge := 0, 0
-	for _, s := range b.slots {
+	for index, s := range b.slots {
 		surge += s.leaving
 		switch {
 		case s.heir == nil:
 		case s.noticed != "":
 			announced++
+			b.countReplacement(index)
 		default:
 			surge++
 		}
 	}
-	b.replacing += announced
 	held := 0
 	for number := range state.Numbers(b.pool) {
 		s := b.slots[number]
 		switch {
 		case s == nil || s.holder == nil || !s.serves():
 		case s.heir != nil:
-			b.promoteHeir(p, s, limit)
-		case s.noticed != "" && announced > 0 && b.replacing >= limit:
+			b.promoteHeir(p, s)
+		case s.noticed != "" && announced > 0 && !b.view.Budget.MayReplace():
 			held++
 		case s.noticed != "":
 			announced++
-			b.replacing++
+			b.countReplacement(number)
 			b.makeHeir(p, number)
 		case s.outdated != "" && surge < b.safety.maxSurge:
 			surge++
@@ -185,7 +184,7 @@ func (b *budget) makeHeir(p *planner, index uint32) {
 
 // promoteHeir hands a slot over to a prepared heir. The slot is unavailable until the name is proven, so this needs room in the budget,
 // unless the holder is being reclaimed or is not ready anyway.
-func (b *budget) promoteHeir(p *planner, s *slot, limit int) {
+func (b *budget) promoteHeir(p *planner, s *slot) {
 	if !s.prepared {
 		return
 	}
@@ -194,9 +193,8 @@ func (b *budget) promoteHeir(p *planner, s *slot, limit int) {
 		p.handOver(s, s.noticed)
 	case s.holder.GetStatus().GetPhase() != ready:
 		p.handOver(s, s.outdated)
-	case b.unready < limit && b.mayHandOver(p, s):
-		b.unready++
-		b.taken++
+	case b.view.Budget.MayHandOver() && b.mayHandOver(p, s):
+		b.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, s.outdated)
 	}
 }
@@ -206,7 +204,7 @@ func (b *budget) promoteHeir(p *planner, s *slot, limit int) {
 func (b *budget) mayHandOver(p *planner, s *slot) bool {
 	r := b.pool.GetRollout()
 	return !p.Snapshot.Paused(b.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
-		state.PoolHealth(p.Snapshot, b.pool) == ""
+		b.view.Health() == ""
 }
 
 // recordNotice plans to record or clear the provider's termination notice for a machine.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile"
@@ -59,7 +60,7 @@ func TestHindered(t *testing.T) {
 				w.Start(ctx, nil)
 				w.Pool("web", 1)
 				w.Until("the pool says why", func(s *state.Snapshot) bool {
-					return strings.Contains(state.PoolStatus(s, s.Pool("web")).GetMessage(), test.want)
+					return strings.Contains(poolview.Of(s, s.Pool("web")).Status().GetMessage(), test.want)
 				})
 				before := w.Read().Version().GetIndex()
 				time.Sleep(5 * time.Minute)

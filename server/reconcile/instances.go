@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"slices"
-	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -38,8 +37,8 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	if !listing.Started.After(p.recall(id).Pruned) {
 		return
 	}
-	set := setPhase(m, status.GetPhase(), status.GetReason(), time.Time{})
-	set.Deadline, set.ProviderId = status.GetDeadline(), instance.ProviderID
+	set := stay(m)
+	set.ProviderId = instance.ProviderID
 	if !p.Snapshot.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() && instance.Address.IsValid() {
 		set.Address, set.Address6 = instance.Address.Unmap().String(), address6(instance)
 	}

@@ -95,7 +95,7 @@ func (p *planner) diedDraining(b *budget, m *provisionrv1.Machine) bool {
 	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(b.safety.silentAfter)) {
 		return false
 	}
-	if !p.recall(id).DownSince.IsZero() && !listing.running(id) {
+	if p.stopped(m) {
 		return true
 	}
 	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*b.safety.silentAfter)) && p.outageHold(b, m) == ""

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -99,7 +100,7 @@ func TestMustDrain(t *testing.T) {
 			if got := strings.Join(s.plan(t, now), "\n"); !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
 				t.Errorf("planned %q, want %q", got, tt.want)
 			}
-			message := state.PoolStatus(s.view.Snapshot, s.view.Snapshot.Pool("web")).GetMessage()
+			message := poolview.Of(s.view.Snapshot, s.view.Snapshot.Pool("web")).Status().GetMessage()
 			if strings.Contains(message, "provisionr workflow show move-1") != (tt.want == "") {
 				t.Errorf("the pool's status is %q", message)
 			}

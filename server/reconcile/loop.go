@@ -54,6 +54,8 @@ type Config struct {
 	Tokens     Tokens
 	// Agents sends reboot, check and upgrade requests to machines. Default: none are sent.
 	Agents Agents
+	// Knock tries the TCP ports of a machine whose agent is silent: see [Knocking]. Default: only its provider can tell that it is down.
+	Knock func(ctx context.Context, machineID string, ports []uint32) (open, refused []uint32, byPeer bool)
 	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil; AgentVersion is its version. Default:
 	// agents that predate turns are not upgraded.
 	AgentProgram func(goarch string) []byte

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -192,15 +193,21 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		p.move(m, converging, status.GetReason(), p.now.Add(b.safety.convergeDeadline))
 		return
 	}
+	var d diagnosis
 	if status.GetPhase() == converging && !p.heirs[id] {
-		v, why := p.judge(b.poolFor(p, m), m)
+		v, objection := p.judge(b.poolFor(p, m), m)
 		if v == proven && p.serves(m) {
 			p.markReady(b, m, allProven)
 			return
 		}
-		// The agent has converged, so the cause is outside the machine, such as a time server. Show it as the reason.
-		if v == refuted && p.converged(m) && status.GetReason() != why && !p.passed(status.GetDeadline()) {
-			p.move(m, converging, why, status.GetDeadline().AsTime())
+		// Proofs fail as a matter of course until the agent has converged.
+		if v != refuted || !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
+			objection = nil
+		}
+		d = p.diagnose(m, objection)
+		// The cause may be outside the machine, such as a time server. Show it as the reason.
+		if objection != nil && status.GetReason() != poolview.Line(d.failure) && !p.passed(status.GetDeadline()) {
+			p.moveFor(m, converging, d, status.GetDeadline().AsTime())
 			return
 		}
 	}
@@ -215,14 +222,20 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		case p.extendAfterRestore(m):
 		case state.Served(m):
 			// It may hold data, so it is not failed. Replacing it is subject to the budget.
-			p.move(m, degraded, p.missedDeadline(b, m), time.Time{})
+			d.failure = bootFailure(m, p.missedDeadline(b, m), p.now)
+			d.failure.Next = "the agent keeps trying"
+			p.moveFor(m, degraded, d, time.Time{})
 		default:
 			p.fail(m, p.missedDeadline(b, m))
 		}
 		return
 	}
-	if status.GetPhase() == converging && p.agentMissing(m, b.safety) {
-		p.move(m, unreachable, "the agent is silent", p.silentSince(m).Add(hardSilence*b.safety.silentAfter))
+	switch {
+	case status.GetPhase() != converging:
+	case p.agentMissing(m, b.safety):
+		p.markUnreachable(b, m)
+	default:
+		p.show(m, d)
 	}
 }
 
@@ -244,7 +257,8 @@ func (p *planner) missedDeadline(b *budget, m *provisionrv1.Machine) string {
 	case joining:
 		return fmt.Sprintf("the agent has not connected in time; the last sign of life was %q", m.GetStatus().GetBootStage())
 	}
-	_, why := p.judge(b.poolFor(p, m), m)
+	_, objection := p.judge(b.poolFor(p, m), m)
+	why := poolview.Line(objection)
 	if message := m.GetStatus().GetAgent().GetMessage(); message != "" && !m.GetStatus().GetAgent().GetConverged() {
 		why = message
 	}
@@ -283,67 +297,78 @@ func (p *planner) behind(b *budget, m *provisionrv1.Machine) bool {
 
 // markReady plans to mark a machine ready, and records its target generation as proven if it has converged to it.
 func (p *planner) markReady(b *budget, m *provisionrv1.Machine, reason string) {
-	set := setPhase(m, ready, reason, time.Time{})
-	if p.behind(b, m) && p.converged(m) {
+	set := p.diagnose(m, nil).in(setPhase(m, ready, reason, time.Time{}))
+	if v, _ := p.judge(b.poolFor(p, m), m); v == proven && p.provesGeneration(b, m) {
 		set.ProvenGeneration = state.Wanted(b.pool, m)
 	}
 	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
 }
 
+// provesGeneration reports whether a machine whose proofs hold has just proven its target generation.
+func (p *planner) provesGeneration(b *budget, m *provisionrv1.Machine) bool {
+	return p.behind(b, m) && p.converged(m) && !b.watching(p, m)
+}
+
 // planServing moves a ready or degraded machine to the phase that its proofs and its session call for.
 func (p *planner) planServing(b *budget, m *provisionrv1.Machine) {
 	if p.agentMissing(m, b.safety) {
-		p.move(m, unreachable, "the agent is silent", p.silentSince(m).Add(hardSilence*b.safety.silentAfter))
+		p.markUnreachable(b, m)
 		return
 	}
-	v, why := p.judge(b.poolFor(p, m), m)
-	if late := p.overdue(m); late != "" {
-		v, why = refuted, late
+	v, objection := p.judge(b.poolFor(p, m), m)
+	if late := p.overdue(m); late != nil {
+		v, objection = refuted, late
 	}
 	switch phase := m.GetStatus().GetPhase(); {
 	case phase == ready && v == refuted:
-		p.move(m, degraded, why, time.Time{})
+		p.moveFor(m, degraded, p.diagnose(m, objection), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(b, m, "every assumption is proven again")
-	case phase == ready && v == proven && p.behind(b, m) && p.converged(m):
+	case phase == ready && v == proven && p.provesGeneration(b, m):
 		p.markReady(b, m, allProven)
 	case phase == degraded:
+		if v != refuted {
+			objection = recovering()
+		}
+		p.show(m, p.diagnose(m, objection))
 		b.queueIfOutdated(p, m)
+	case v == unmet && p.settled(m):
+		p.show(m, p.diagnose(m, objection))
+	default:
+		p.show(m, p.diagnose(m, nil))
+	}
+}
+
+// recovering returns the objection to a degraded machine of which no proof fails any more.
+func recovering() *provisionrv1.Failure {
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Cause: "no proof fails any more, but it has yet to be proven again",
+		Next: "it is ready once its agent has converged and repeated its proofs",
 	}
 }
 
 // planUnreachable returns an unreachable machine to service if its agent is back, and otherwise queues it for repair.
 func (p *planner) planUnreachable(b *budget, m *provisionrv1.Machine) {
 	if !p.Presence[m.GetMetadata().GetName()].Connected {
+		if p.showProviderOutage(m) {
+			return
+		}
 		// Do not repair while the provider is down: it could not confirm the termination, and the machine may return with it.
-		if !p.showProviderOutage(m) && p.Listings[m.GetSpec().GetProvider()].Known {
+		if p.Listings[m.GetSpec().GetProvider()].Known {
 			b.queueIfLost(p, m)
 		}
+		p.show(m, p.diagnoseSilence(b, m))
+		p.planKnock(b, m)
 		return
 	}
-	switch v, why := p.judge(b.poolFor(p, m), m); {
+	switch v, objection := p.judge(b.poolFor(p, m), m); {
 	case v == refuted:
-		p.move(m, degraded, why, time.Time{})
-	case v == proven && p.serves(m):
+		p.moveFor(m, degraded, p.diagnose(m, objection), time.Time{})
+	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
 		p.markReady(b, m, "the agent is back")
 	default:
 		p.move(m, converging, "the agent is back", p.now.Add(b.safety.convergeDeadline))
 	}
-}
-
-// agentMissing reports whether this leader has seen the agent disconnected for long enough to call it unreachable. It waits longer if the
-// agent might be connected to a member that does not answer.
-func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
-	seen, known := p.Presence[m.GetMetadata().GetName()]
-	least := s.unreachableAfter()
-	if seen.Unsure {
-		least = max(s.silentAfter, time.Minute)
-	}
-	return known && !seen.Connected && p.due(seen.SilentSince.Add(least))
-}
-
-func (p *planner) silentSince(m *provisionrv1.Machine) time.Time {
-	return p.Presence[m.GetMetadata().GetName()].SilentSince
 }
 
 // terminate repeats the Terminate call until the machine is absent from a complete list. That list must have started after the call,

@@ -17,6 +17,10 @@ type Memory struct {
 	Machines map[string]*MachineMemory
 	// Presence is the connection state of agents, by machine id. A machine without an entry is unknown.
 	Presence map[string]Presence
+	// LastReturn is when an agent that was backing off last connected.
+	LastReturn time.Time
+	// Published is when this leader last stored why a pool's change waits.
+	Published map[string]time.Time
 	// Ensured is the generation of each network that its provider has set up.
 	Ensured map[string]uint64
 	// Firewalls are the firewall groups that have been set up, by pool.
@@ -38,6 +42,13 @@ type MachineMemory struct {
 	DownSince time.Time
 	// BehindSince is since when the machine has differed from its desired state.
 	BehindSince time.Time
+	// RestartedFor is the newest generation for which the machine has had a turn or started a service.
+	RestartedFor uint64
+	// SteadySince is since when it has had its target generation with every service up.
+	SteadySince time.Time
+	// Knocking is what its ports answered at Knocked, if its agent is silent.
+	Knocking *Knocking
+	Knocked  time.Time
 	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
 	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
 	// assumes that this may have happened to any machine.
@@ -57,7 +68,7 @@ func NewMemory() Memory {
 	return Memory{
 		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, Ensured: map[string]uint64{},
 		Firewalls: map[string]EnsuredFirewall{}, Health: map[string]change.Health{}, Unexplained: map[string]time.Time{},
-		Blocked: map[string]string{}, Surveys: map[string]JobSurvey{}, Sizings: map[string]Sizing{},
+		Blocked: map[string]string{}, Surveys: map[string]JobSurvey{}, Sizings: map[string]Sizing{}, Published: map[string]time.Time{},
 	}
 }
 
@@ -92,11 +103,32 @@ func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 			} else if known.BehindSince.IsZero() {
 				known.BehindSince = now
 			}
+			known.trackServices(pool, m, now)
 			known.MayInterrupt = t.mayInterrupt(s, m, known.MayInterrupt || t.observed.IsZero())
 			if status.GetReboot() == nil {
 				known.RebootAsked = time.Time{}
 			}
 		}
+	}
+}
+
+// trackServices updates what the watch of a first wave depends on.
+func (known *MachineMemory) trackServices(pool *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) {
+	status, agent, wanted := m.GetStatus(), m.GetStatus().GetAgent(), state.Wanted(pool, m)
+	applied := agent.GetPoolGeneration() == wanted
+	restarts := status.GetTurn() != nil && status.GetProvenGeneration() != wanted || applied && agent.GetStartedServices()
+	if restarts && state.Served(m) && m.GetSpec().GetPoolGeneration() != wanted {
+		known.RestartedFor = wanted
+	}
+	// An agent withdraws its proven hash when a service starts or crashes. A change of membership only moves it on.
+	switch up := status.GetPhase() == ready && applied && agent.GetProvenHash() != "" && !agent.GetFailed(); {
+	case !up:
+		known.SteadySince = time.Time{}
+	case known.SteadySince.IsZero() && agent.GetConverged() && agent.GetProvenHash() == agent.GetDesiredHash():
+		known.SteadySince = now
+	}
+	if status.GetPhase() != unreachable {
+		known.Knocking, known.Knocked = nil, time.Time{}
 	}
 }
 
@@ -116,6 +148,7 @@ func (t *term) mayInterrupt(s *state.Snapshot, m *provisionrv1.Machine, before b
 // trackPresence records which agents are connected, and since when the others have been silent.
 func (t *term) trackPresence(s *state.Snapshot, now time.Time) {
 	connected, complete := t.Sessions.Connected()
+	var missed []string
 	for m := range s.Machines() {
 		id := m.GetMetadata().GetName()
 		if !m.GetStatus().GetSessionSeen() || m.GetStatus().GetPhase() == gone {
@@ -125,16 +158,33 @@ func (t *term) trackPresence(s *state.Snapshot, now time.Time) {
 		seen := t.Presence[id]
 		switch {
 		case connected[id]:
-			seen = Presence{Connected: true, Returned: seen.Returned}
+			if seen.BacksOff {
+				t.LastReturn = now
+			}
+			if !seen.SilentSince.IsZero() || m.GetStatus().GetPhase() == unreachable {
+				seen.Back = now
+			}
+			seen = Presence{Connected: true, Back: seen.Back, Returned: seen.Returned}
 			if m.GetStatus().GetPhase() == unreachable {
 				seen.Returned = now
 			}
 		case seen.SilentSince.IsZero():
-			seen = Presence{SilentSince: now, Unsure: !complete, Returned: seen.Returned}
+			seen = Presence{SilentSince: now, Unsure: !complete, BacksOff: t.observed.IsZero(), Returned: seen.Returned}
 		default:
 			seen.Unsure = !complete
 		}
 		t.Presence[id] = seen
+		if !seen.Connected && m.GetStatus().GetPhase() <= degraded {
+			missed = append(missed, id)
+		}
+	}
+	// A leader that was frozen or cut off keeps its term, and finds most agents gone.
+	if len(missed) > 1 && 2*len(missed) > len(t.Presence) {
+		for _, id := range missed {
+			seen := t.Presence[id]
+			seen.BacksOff = true
+			t.Presence[id] = seen
+		}
 	}
 	trackOutages(s, t.Presence, t.observed, now)
 	t.observed = now
@@ -148,6 +198,7 @@ func (t *term) forgetDeleted(s *state.Snapshot) {
 	deleteIf(t.Machines, noMachine)
 	deleteIf(t.Presence, noMachine)
 	deleteIf(t.Health, noPool)
+	deleteIf(t.Published, noPool)
 	deleteIf(t.Surveys, noPool)
 	deleteIf(t.Sizings, func(name string) bool { return s.Pool(name).GetSpec().GetScaling() == nil })
 	deleteIf(t.Ensured, noNetwork)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
@@ -23,7 +24,7 @@ func TestChangeBringsItsCheck(t *testing.T) {
 		why   string
 	}{
 		"holds":       {2, 4, ""},
-		"never holds": {9, 0, "web-1 fails with it: check.9: expected "},
+		"never holds": {9, 0, "web-1 was not proven within 10m0s: check.9: expected "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cloud := &providertest.Cloud{}
@@ -59,7 +60,7 @@ func TestChangeBringsItsCheck(t *testing.T) {
 				w.Until("the change has come to its end", func(now *state.Snapshot) bool {
 					pool := now.Pool("web")
 					halted := pool.GetRollout().GetHalted()
-					return strings.HasPrefix(halted, tt.why) && (halted == "") == (tt.why == "") && state.PoolStatus(now, pool).GetReady() == tt.ready
+					return strings.HasPrefix(halted, tt.why) && (halted == "") == (tt.why == "") && poolview.Of(now, pool).Status().GetReady() == tt.ready
 				})
 			})
 		})

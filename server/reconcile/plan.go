@@ -16,9 +16,10 @@ import (
 // Plan returns the actions to take now, and the time at which the plan changes even if the view does not (zero for never). It has
 // no side effects: the same view yields the same actions, and the caller skips those that are already in flight.
 func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
+	level := v.Snapshot.FeatureLevel()
 	p := &planner{
-		View: v, now: now, hasTurns: v.Snapshot.FeatureLevel() >= state.LevelProven,
-		ahead: map[string]int{}, busy: map[string]bool{}, works: v.Snapshot.Works(),
+		View: v, now: now, hasTurns: level >= state.LevelProven, storesFailures: level >= state.LevelFailures,
+		ahead: map[string]int{}, busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, works: v.Snapshot.Works(),
 	}
 	p.planNetworks()
 	p.planFirewalls()
@@ -43,14 +44,15 @@ type planner struct {
 	now     time.Time
 	actions []Action
 	wake    time.Time
-	// hasTurns is set once the cluster's feature level supports proven generations and turns.
-	hasTurns bool
+	// hasTurns is set once the cluster's feature level supports proven generations and turns, and storesFailures once it
+	// supports failures as values.
+	hasTurns, storesFailures bool
+	// failures holds what this plan has found wrong with machines, by id. It is ahead of what their status says.
+	failures map[string]*provisionrv1.Failure
 	// holders and heirs index the machines of the pool being planned by id. peers counts its live holders, or is -1 until counted.
 	holders map[string]*provisionrv1.Machine
 	heirs   map[string]bool
 	peers   int
-	// served marks the slots of that pool that have had a ready machine, and so count as unavailable without one.
-	served map[uint32]bool
 	// opinions is a buffer that judge reuses.
 	opinions []opinion
 	// around counts silent agents per pool, provider and network. It is built on first use.
@@ -67,6 +69,9 @@ func (p *planner) add(a Action) {
 	p.actions = append(p.actions, a)
 	if a.Machine != "" {
 		p.busy[a.Machine] = true
+	}
+	if a.Phase != nil {
+		p.failures[a.Machine] = a.Phase.GetFailure()
 	}
 }
 
@@ -93,7 +98,7 @@ func (p *planner) move(m *provisionrv1.Machine, to provisionrv1.Phase, reason st
 func (p *planner) fail(m *provisionrv1.Machine, reason string) {
 	p.add(Action{
 		Op: Fail, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), ProviderID: m.GetStatus().GetProviderId(),
-		Phase: setPhase(m, failed, reason, time.Time{}),
+		Phase: failedPhase(m, reason, p.now),
 	})
 }
 
@@ -149,7 +154,6 @@ func (p *planner) planPool(pool *provisionrv1.Pool) {
 	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
 		return cmp.Compare(b.GetSpec().GetIndex(), a.GetSpec().GetIndex())
 	})
-	p.served = map[uint32]bool{}
 	p.holders, p.heirs, p.peers = make(map[string]*provisionrv1.Machine, len(machines)), map[string]bool{}, -1
 	free := map[uint32]bool{}
 	for s := range p.Snapshot.SlotsOf(name) {
@@ -157,7 +161,7 @@ func (p *planner) planPool(pool *provisionrv1.Pool) {
 		if s.GetHeir() != "" {
 			p.heirs[s.GetHeir()] = true
 		}
-		free[s.GetIndex()], p.served[s.GetIndex()] = s.GetHolder() == "", s.GetServed()
+		free[s.GetIndex()] = s.GetHolder() == ""
 	}
 	delete(p.holders, "")
 	for _, m := range machines {

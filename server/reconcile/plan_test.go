@@ -210,14 +210,14 @@ func TestPlan(t *testing.T) {
 		"not ready with old hash": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }).proof(1, 1, proven), nil},
 		"not ready unconverged":   {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).proof(1, 1, proven), nil},
 		"not ready unprovable": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, unprovable),
-			[]string{"move m-web-1 to converging: dns cannot be proven: "}},
-		"said already": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Reason = "dns cannot be proven: " }).
+			[]string{"move m-web-1 to converging: dns: cannot be proven: "}},
+		"said already": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Reason = "dns: cannot be proven: " }).
 			proof(1, 1, unprovable), nil},
 		"ready where unprovable is allowed": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Verify = &provisionrv1.VerifyPolicy{Unprovable: []string{"dns"}} }).
 			machine(1, converging, nil).proof(1, 1, unprovable), []string{"move m-web-1 to ready: every assumption is proven"}},
 		"waits for a peer": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, ready, nil), nil},
 		"peer refutes": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, ready, nil).proof(2, 1, refuted),
-			[]string{"move m-web-1 to converging: as seen by web-2: dns: expected , found "}},
+			[]string{"move m-web-1 to converging: dns: as seen by web-2: expected , found "}},
 		"one peer is enough": {newScene(3, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, ready, nil).proof(2, 1, proven).
 			machine(3, ready, nil).proof(3, 1, refuted), []string{"move m-web-1 to ready: every assumption is proven"}},
 		"silent peers do not count": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, ready, nil).silent(2, now),

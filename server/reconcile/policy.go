@@ -59,8 +59,10 @@ func safetyOf(p *provisionrv1.Pool) safety {
 // unreachableAfter is how long an agent is silent before its machine shows as unreachable: soon enough to be seen, long
 // enough for an agent to change servers.
 func (s safety) unreachableAfter() time.Duration {
-	return min(max(s.silentAfter/4, time.Second), 30*time.Second)
+	return min(max(s.silentAfter/4, time.Second), maxUnreachableAfter)
 }
+
+const maxUnreachableAfter = 30 * time.Second
 
 // backoff doubles from base with each failure after the first, up to the limit.
 func backoff(failures int, base, limit time.Duration) time.Duration {

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
-	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -27,64 +28,30 @@ const (
 	unmet
 )
 
-// opinion is a peer's objection to a machine. bad is empty if it has none.
-type opinion struct{ observer, bad string }
+// opinion is a peer's objection to a machine. bad is nil if it has none.
+type opinion struct {
+	observer string
+	bad      *provisionrv1.Failure
+}
 
-// judge weighs the newest proofs about a machine. Agents report changes only, so a proof stands until its observer
-// reports another outcome, whatever desired state it was made under.
-func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, string) {
+// judge weighs the newest proofs about a machine, and returns the objection unless it is proven. Agents report changes only, so a proof
+// stands until its observer reports another outcome, whatever desired state it was made under.
+func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure) {
+	v, objection, peers := p.judgeOwn(pool, m)
+	if v != proven {
+		return v, objection
+	}
 	id := m.GetMetadata().GetName()
-	allowed := pool.GetSpec().GetVerify().GetUnprovable()
-	own, wrong, lacks, missing := 0, "", "", requiredExtras(pool.GetSpec())
-	// A machine has few observers, and there are many machines: a short list is quicker than a map.
-	peers := p.opinions[:0]
-	for proof := range p.Snapshot.Proofs(id) {
-		bad := state.Objection(proof, allowed)
-		switch {
-		case proof.GetObserver() != id:
-			at := slices.IndexFunc(peers, func(o opinion) bool { return o.observer == proof.GetObserver() })
-			if at < 0 {
-				peers = append(peers, opinion{proof.GetObserver(), bad})
-			} else if peers[at].bad == "" {
-				peers[at].bad = bad
-			}
-		case bad != "" && p.isNewCheck(pool, m, proof):
-			lacks = cmp.Or(lacks, bad)
-		case bad != "":
-			wrong = cmp.Or(wrong, bad)
-		default:
-			own++
-			missing.remove(proof.GetAssumption())
-		}
-	}
-	p.opinions = peers
-	switch {
-	case wrong != "":
-		return refuted, wrong
-	case own == 0:
-		return waiting, "nothing is proven yet"
-	case missing.any():
-		return waiting, missing.first() + " is not proven yet"
-	}
-	for _, c := range pool.GetSpec().GetChecks() {
-		if name := state.CheckAssumption(c); p.Snapshot.Proof(id, name, id) == nil {
-			return waiting, name + " is not proven yet" // The agent may predate checks.
-		}
-	}
-	// The check may depend on a change that is waiting for the machine's turn.
-	if lacks != "" && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
-		return unmet, lacks
-	}
-	bad := ""
 	slices.SortFunc(peers, func(a, b opinion) int { return cmp.Compare(a.observer, b.observer) })
 	for _, o := range peers {
 		peer := p.holders[o.observer]
 		switch {
 		case !p.live(peer):
-		case o.bad == "":
-			return proven, ""
-		case bad == "":
-			bad = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad)
+		case o.bad == nil:
+			return proven, nil
+		case objection == nil && !p.missedAgent(id, o.bad):
+			objection = o.bad
+			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
 		}
 	}
 	live := p.livePeers()
@@ -93,16 +60,79 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 	}
 	switch {
 	case live == 0:
-		return proven, ""
-	case bad != "":
-		return refuted, bad
+		return proven, nil
+	case objection != nil:
+		return refuted, objection
 	}
-	return waiting, "no peer has proven it yet"
+	return waiting, notYet("no peer has proven it yet")
+}
+
+// missedAgent reports whether a peer's objection may only mean that the machine's agent, which answers peers, was not running. After
+// the agent's return, the peer gets the time that it may take to try again.
+func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
+	seen, known := p.Presence[id]
+	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.Back) && !p.due(seen.Back.Add(peerRetry)))
+}
+
+// peerRetry exceeds the longest interval at which an agent repeats a proof that fails.
+const peerRetry = 70 * time.Second
+
+// notYet is the objection to a machine of which a proof is missing.
+func notYet(what string) *provisionrv1.Failure {
+	return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Cause: what}
+}
+
+// judgeOwn is judge for a machine's own proofs. It also returns its peers' opinions, which are valid until the next call.
+func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure, []opinion) {
+	id := m.GetMetadata().GetName()
+	allowed := pool.GetSpec().GetVerify().GetUnprovable()
+	own, missing := 0, requiredExtras(pool.GetSpec())
+	var wrong, lacks *provisionrv1.Failure
+	// A machine has few observers, and there are many machines: a short list is quicker than a map.
+	peers := p.opinions[:0]
+	for proof := range p.Snapshot.Proofs(id) {
+		bad := poolview.Objection(proof, allowed)
+		switch {
+		case proof.GetObserver() != id:
+			at := slices.IndexFunc(peers, func(o opinion) bool { return o.observer == proof.GetObserver() })
+			if at < 0 {
+				peers = append(peers, opinion{proof.GetObserver(), bad})
+			} else if peers[at].bad == nil {
+				peers[at].bad = bad
+			}
+		case bad != nil && p.isNewCheck(pool, m, proof):
+			lacks = cmp.Or(lacks, bad)
+		case bad != nil:
+			wrong = poolview.Root(wrong, bad)
+		default:
+			own++
+			missing.remove(proof.GetAssumption())
+		}
+	}
+	p.opinions = peers
+	switch {
+	case wrong != nil:
+		return refuted, wrong, peers
+	case own == 0:
+		return waiting, notYet("nothing is proven yet"), peers
+	case missing.any():
+		return waiting, notYet(missing.first() + " is not proven yet"), peers
+	}
+	for _, c := range pool.GetSpec().GetChecks() {
+		if name := state.CheckAssumption(c); p.Snapshot.Proof(id, name, id) == nil {
+			return waiting, notYet(name + " is not proven yet"), peers // The agent may predate checks.
+		}
+	}
+	// The check may depend on a change that is waiting for the machine's turn.
+	if lacks != nil && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
+		return unmet, lacks, peers
+	}
+	return proven, nil, peers
 }
 
 // isNewCheck reports whether a proof is for a check that was added or changed after the machine's last proven generation.
 func (p *planner) isNewCheck(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) bool {
-	if !strings.HasPrefix(proof.GetAssumption(), "check.") || m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
+	if !state.IsCheck(proof.GetAssumption()) || m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
 		return false
 	}
 	return !slices.ContainsFunc(p.Snapshot.ChecksOf(pool, m), func(had *provisionrv1.Check) bool {

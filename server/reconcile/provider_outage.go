@@ -5,9 +5,10 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -42,28 +43,34 @@ func (p *planner) providerOutage(name string) string {
 	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), why)
 }
 
-// baseReason returns a machine's reason without the part that showProviderOutage adds.
+// outageMark separates a machine's own reason from the part that showProviderOutage adds.
+const outageMark = "; waiting: "
+
+// baseReason returns a machine's reason without that part.
 func baseReason(m *provisionrv1.Machine) string {
-	why, _, _ := strings.Cut(m.GetStatus().GetReason(), outagePrefix(m))
+	why, _, _ := strings.Cut(m.GetStatus().GetReason(), outageMark+outagePrefix(m))
 	return why
 }
 
 func outagePrefix(m *provisionrv1.Machine) string {
-	return "; " + state.Waiting + "provider " + m.GetSpec().GetProvider() + " cannot be reached: "
+	return "provider " + m.GetSpec().GetProvider() + " cannot be reached: "
 }
 
 // showProviderOutage shows in a machine's status why its provider does not answer, and reports whether the status changes.
 func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
-	name := m.GetSpec().GetProvider()
-	reason := baseReason(m)
+	name, set := m.GetSpec().GetProvider(), stay(m)
+	set.Reason = baseReason(m)
+	var f *provisionrv1.Failure
 	if why := p.providerOutage(name); why != "" {
-		reason += outagePrefix(m) + why + fmt.Sprintf("; if it is gone for good, `provisionr provider lost %s` gives its machines up", name)
+		f = obstacle(m, outagePrefix(m)+why+fmt.Sprintf("; if it is gone for good, `provisionr provider lost %s` gives its machines up", name), p.now)
+		set.Reason += outageMark + f.GetCause()
 	}
-	if reason == m.GetStatus().GetReason() {
+	if m.GetStatus().GetPhase() == terminating && p.storesFailures {
+		set.Failure = f // That of an unreachable machine is its silence.
+	}
+	if set.Reason == m.GetStatus().GetReason() && proto.Equal(set.Failure, m.GetStatus().GetFailure()) {
 		return false
 	}
-	set := setPhase(m, m.GetStatus().GetPhase(), reason, time.Time{})
-	set.Deadline = m.GetStatus().GetDeadline()
 	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
 	return true
 }

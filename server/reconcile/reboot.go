@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -11,7 +10,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -59,18 +57,21 @@ func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	}
 }
 
-// overdue describes a missed reboot deadline, or returns "". It applies until the machine reboots or, if no reboot is required, until the
+// overdue returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot is required, until the
 // record is closed.
-func (p *planner) overdue(m *provisionrv1.Machine) string {
+func (p *planner) overdue(m *provisionrv1.Machine) *provisionrv1.Failure {
 	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
 	switch {
 	case r != nil && !p.rebooting(m):
 	case r == nil && last != nil && last.GetBootId() == m.GetStatus().GetAgent().GetBootId() && m.GetStatus().GetFacts().GetRebootRequired() != "":
 		r = last
 	default:
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("it did not reboot by %s", r.GetDeadline().AsTime().Format(time.RFC3339))
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BOOT, Subject: "reboot", Since: r.GetDeadline(), Next: "it is not asked again",
+		Cause: "it did not reboot by " + r.GetDeadline().AsTime().Format(time.RFC3339), Command: "provisionr machine reboot " + m.GetSpec().GetSlot(),
+	}
 }
 
 // mustReboot returns why a machine needs a coordinated reboot now, or "".
@@ -90,21 +91,6 @@ func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
 // settled reports whether a machine is connected and has converged.
 func (p *planner) settled(m *provisionrv1.Machine) bool {
 	return p.Presence[m.GetMetadata().GetName()].Connected && p.converged(m)
-}
-
-// MayReboot returns an error of kind Conflict if a manual reboot would exceed the pool's maxUnavailable.
-func MayReboot(s *state.Snapshot, m *provisionrv1.Machine) error {
-	pool := s.Pool(m.GetSpec().GetPool())
-	if m.GetStatus().GetPhase() != ready || pool == nil {
-		return nil // The machine is already out of service.
-	}
-	away, most := s.Away(pool, m.GetMetadata().GetName()), state.MaxUnavailable(pool)
-	if away < most {
-		return nil
-	}
-	return errs.New(errs.Conflict, "cannot reboot %s now: %d other machines of pool %s do not serve, and its safety.maxUnavailable is %d",
-		m.GetSpec().GetSlot(), away, m.GetSpec().GetPool(), most).
-		WithHint("wait until they are ready, or raise safety.maxUnavailable")
 }
 
 // reboot commits a reboot if necessary, and then sends the request to the agent.

@@ -3,15 +3,12 @@ package reconcile_test
 import (
 	"context"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -72,7 +69,7 @@ func TestPlanReboots(t *testing.T) {
 		"an overdue one stays degraded": {
 			newRebootScene(2, coordinated).proof(1, 1, holds).proof(2, 2, holds).
 				machine(1, provisionrv1.Phase_PHASE_DEGRADED, last("b1", -time.Hour)).machine(2, readyPhase, mustBoot),
-			[]string{"say ChangeHeld: a change waits: web-1 does not serve (degraded), and safety.maxUnavailable is 1"},
+			[]string{"say ChangeHeld: a change waits: web-1 does not serve (it did not reboot by 2025-12-31T23:20:00Z), and safety.maxUnavailable is 1"},
 		},
 		"it has booted not long ago":   {two(coordinated, last("b0", -time.Hour), nil), nil},
 		"it has booted the day before": {two(coordinated, last("b0", -25*time.Hour), nil), []string{"reboot m-web-1: a new kernel"}},
@@ -111,18 +108,6 @@ func TestAskedAgainOnlyAfterAWhile(t *testing.T) {
 	}
 	if got := s.plan(t, now.Add(25*time.Second)); len(got) != 1 {
 		t.Errorf("after half a minute: %q", got)
-	}
-}
-
-func TestMayReboot(t *testing.T) {
-	s := newRebootScene(3, nil).machine(1, readyPhase, nil).machine(2, readyPhase, nil).machine(3, provisionrv1.Phase_PHASE_DEGRADED, nil)
-	s.plan(t, epoch)
-	snapshot := s.view.Snapshot
-	if err := reconcile.MayReboot(snapshot, snapshot.Machine("m-web-1")); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "1 other machine") {
-		t.Errorf("beside a degraded one: %v", err)
-	}
-	if err := reconcile.MayReboot(snapshot, snapshot.Machine("m-web-3")); err != nil {
-		t.Errorf("the degraded one itself: %v", err)
 	}
 }
 

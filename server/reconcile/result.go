@@ -27,6 +27,8 @@ type result struct {
 	generation uint64
 	// health is the result of Examine.
 	health *change.Health
+	// knocking is the result of Knock.
+	knocking *Knocking
 	// survey and history are the results of Survey and Autoscale.
 	survey  *JobSurvey
 	history scaling.History
@@ -98,6 +100,11 @@ func (t *term) recordSuccess(r result) {
 		}
 	case Ensure:
 		t.Ensured[a.Network] = r.generation
+	case Knock:
+		known := t.Machine(a.Machine)
+		known.Knocking, known.Knocked = r.knocking, r.at
+	case Publish:
+		t.Published[a.Pool] = r.at
 	case Examine:
 		t.Health[a.Pool] = *r.health
 	case Survey:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -24,7 +25,7 @@ func TestFullRange(t *testing.T) {
 		time.Sleep(9 * time.Minute)
 		const want = "4 of 5 machines are ready; 1 cannot be created: network tiny (10.99.0.0/29) has no free address: " +
 			"make a larger network, or wait until machines that are going are gone"
-		if got := state.PoolStatus(w.Read(), w.Read().Pool("web")).GetMessage(); got != want {
+		if got := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); got != want {
 			t.Errorf("the pool says %q", got)
 		}
 		if n := w.events("NoRoom"); n != 1 {
@@ -34,7 +35,7 @@ func TestFullRange(t *testing.T) {
 		if took := w.Until("the fifth is ready", w.PoolReady("web", 5)); took > 20*time.Second {
 			t.Errorf("the address was taken after %s", took)
 		}
-		if status := state.PoolStatus(w.Read(), w.Read().Pool("web")); status.GetState() != state.PoolReady || status.GetMessage() != "" {
+		if status := poolview.Of(w.Read(), w.Read().Pool("web")).Status(); status.GetState() != poolview.StateReady || status.GetMessage() != "" {
 			t.Errorf("the pool is %v", status)
 		}
 	})
@@ -56,7 +57,7 @@ func TestRoomAgain(t *testing.T) {
 				w.cloud.SetCapacity("", "", 0)
 				w.Pool("web", 1, types("s1.small"))
 				w.Until("it waits", func(s *state.Snapshot) bool {
-					return strings.Contains(state.PoolStatus(s, s.Pool("web")).GetMessage(), "no capacity")
+					return strings.Contains(poolview.Of(s, s.Pool("web")).Status().GetMessage(), "no capacity")
 				})
 				time.Sleep(time.Minute)
 				w.cloud.SetCapacity("", "", -1)

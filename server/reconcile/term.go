@@ -34,6 +34,8 @@ type term struct {
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
+	// knocks limits the Knock actions in flight.
+	knocks   chan struct{}
 	accounts map[string]*account
 	inFlight map[string]work
 	retries  map[string]retry
@@ -61,7 +63,7 @@ type retry struct {
 
 func newTerm(l *Loop) *term {
 	return &term{
-		Loop: l, Memory: NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16),
+		Loop: l, Memory: NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16), knocks: make(chan struct{}, maxKnocks),
 		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
 }
@@ -149,7 +151,7 @@ func (t *term) view(s *state.Snapshot) View {
 	}
 	return View{
 		Snapshot: s, Memory: t.Memory, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
-		AgentProgram: t.AgentProgram, LaunchAhead: 4 * t.Concurrency, OrphanGrace: t.OrphanGrace,
+		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, LaunchAhead: 4 * t.Concurrency, OrphanGrace: t.OrphanGrace,
 		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
@@ -56,7 +57,7 @@ func changing(t *testing.T, random *rand.Rand) {
 		apply()
 		s := w.Start(ctx, nil)
 		settled := func(now *state.Snapshot) bool {
-			return w.Ready("web", int(size))(now) && state.PoolStatus(now, now.Pool("web")).GetReady() == size
+			return w.Ready("web", int(size))(now) && poolview.Of(now, now.Pool("web")).Status().GetReady() == size
 		}
 		w.Until("the pool is ready", settled)
 		for range 6 {

@@ -24,6 +24,8 @@ type View struct {
 	AgentProgram func(goarch string) []byte
 	// DesiredHash returns the hash of the desired state that a machine's agent would be given now.
 	DesiredHash func(machineID string) string
+	// MayKnock is set if the ports of silent machines can be tried.
+	MayKnock bool
 	// LaunchAhead is how many machines of a provider may wait for their launch call. Zero means DefaultLaunchAhead.
 	LaunchAhead int
 	// OrphanGrace is how long an orphan is left running. Zero means DefaultOrphanGrace.
@@ -63,8 +65,10 @@ type Presence struct {
 	SilentSince time.Time
 	// Unsure is set if the agent might be connected to a member that does not answer.
 	Unsure bool
-	// Returned is when it last came back after its machine was unreachable.
-	Returned time.Time
+	// BacksOff is set if the servers may be what the agent misses: this leader has not seen it yet, or has lost most agents at once.
+	BacksOff bool
+	// Back is when it last connected, and Returned when it last did so after its machine was unreachable.
+	Back, Returned time.Time
 	// CutOff is how much of the silence fell into an outage, when many agents were silent at once. cutOff is set while such an
 	// outage lasts.
 	CutOff time.Duration

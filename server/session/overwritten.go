@@ -8,14 +8,19 @@ import (
 )
 
 // endOverwritten ends the sessions whose committed reports have been replaced, by a restore or by an older report that reached the
-// leader late. Agents report only changes, so the wrong status would last. In a new session they report everything again.
+// leader late, or were cut down for older servers. Agents report only changes, so the wrong status would last. In a new session they
+// report everything again.
 //
 // Committing the status again would not do: this may be the session that the agent has left.
 func (h *Hub) endOverwritten() {
 	snapshot := h.cfg.State.Read()
 	for _, s := range h.all() {
-		if s.checkStatus(snapshot); s.overwritten && s.commands.Load() == 0 {
+		switch s.checkStatus(snapshot); {
+		case s.commands.Load() > 0:
+		case s.overwritten:
 			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
+		case s.lowered && snapshot.FeatureLevel() >= state.LevelFailures:
+			s.end(errs.New(errs.Unavailable, "the servers can store all of this session's report now: reconnect"))
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -32,6 +33,9 @@ const (
 	maxFact = 255
 	// maxInterrupts limits the pending interruptions in a report.
 	maxInterrupts = 16
+	// maxEvidence limits the lines of a failure, and maxFilesystems the file systems among the facts.
+	maxEvidence    = 12
+	maxFilesystems = 32
 )
 
 // retryReports is how long to wait after reports could not be committed.
@@ -65,7 +69,7 @@ func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
 		fresh.addProof(proofOf(p, fresh.status.GetDesiredHash()))
 	}
 	for _, c := range in.GetChanges() {
-		switch e := eventOf(s, c); {
+		switch e := eventOf(s, c, in.GetPoolGeneration()); {
 		case e == nil:
 		case len(fresh.events) < maxEvents && events.allow(s.machine):
 			fresh.addEvent(e)
@@ -207,15 +211,14 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	}
 	snapshot := h.cfg.State.Read()
 	s.checkStatus(snapshot)
-	if snapshot.FeatureLevel() < state.LevelProven {
-		c.Agent = proto.CloneOf(c.Agent)
-		c.Agent.ProvenHash, c.Agent.Interrupts, c.Agent.TakesTurns, c.Agent.Failed = nil, nil, false, false
-	} else {
-		// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
-		c.Follows = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported()
+	// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
+	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
+	if level := snapshot.FeatureLevel(); level < state.LevelFailures {
+		c = proto.CloneOf(c)
+		s.lowered = lower(c, level) || s.lowered
 	}
-	if r.facts != nil && !proto.Equal(r.facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) && h.factsLimit.allow(s.machine) {
-		c.Facts = r.facts
+	if c.Facts != nil && (proto.Equal(c.Facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) || !h.factsLimit.allow(s.machine)) {
+		c.Facts = nil
 	}
 	if r.dropped > 0 {
 		h.cfg.Logger.Warn("part of an agent's report dropped", "machine", s.machine, "dropped", r.dropped)
@@ -238,11 +241,38 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	return nil
 }
 
+// lower removes from a report what servers of a feature level cannot store, and reports whether there was anything. They take a machine
+// out of service for any failed proof, so one that is only a warning holds for them.
+func lower(c *raftlogv1.ReportMachine, level uint32) bool {
+	for _, p := range c.GetProofs() {
+		if poolview.Warning(p) {
+			p.State = provisionrv1.ProofState_PROOF_STATE_PROVEN
+		}
+	}
+	return state.Lower(c, level)
+}
+
+// failureOf maps a failure, which may be nil; the kinds have the same numbers on both sides.
+func failureOf(f *agentv1.Failure) *provisionrv1.Failure {
+	if f == nil {
+		return nil
+	}
+	out := &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind(f.GetKind()), Subject: text.Head(f.GetSubject(), maxText), Cause: text.Head(f.GetCause(), maxText),
+		Next: text.Head(f.GetNext(), maxText), Command: text.Head(f.GetCommand(), maxText),
+	}
+	for _, line := range f.GetEvidence()[:min(len(f.GetEvidence()), maxEvidence)] {
+		out.Evidence = append(out.Evidence, text.Head(line, maxText))
+	}
+	return out
+}
+
 func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 	status := &provisionrv1.AgentStatus{
 		Version: s.version, BootId: s.boot, DesiredHash: hex.EncodeToString(in.GetDesiredHash()), PoolGeneration: in.GetPoolGeneration(),
 		Converged: in.GetConverged(), Message: in.GetMessage(), Reported: timestamppb.Now(),
 		Program: s.program, TakesTurns: s.takesTurns, Failed: in.GetFailed(),
+		Failure: failureOf(in.GetFailure()), StartedServices: in.GetStartedServices(),
 	}
 	for _, what := range in.GetInterrupts()[:min(len(in.GetInterrupts()), maxInterrupts)] {
 		status.Interrupts = append(status.Interrupts, text.Head(what, maxFact))
@@ -261,6 +291,7 @@ func proofOf(p *agentv1.Proof, desiredHash string) *provisionrv1.Proof {
 	return &provisionrv1.Proof{
 		Machine: p.GetMachine(), Assumption: p.GetAssumption(), State: provisionrv1.ProofState(p.GetState()),
 		Expected: p.GetExpected(), Found: p.GetFound(), Remedy: p.GetRemedy(), DesiredHash: desiredHash,
+		Failure: failureOf(p.GetFailure()), Holds: p.Holds,
 	}
 }
 
@@ -270,6 +301,12 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
 		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
 		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(),
+	}
+	for _, d := range f.GetFilesystems()[:min(len(f.GetFilesystems()), maxFilesystems)] {
+		facts.Filesystems = append(facts.Filesystems, &provisionrv1.DiskUsage{
+			Path: text.Head(d.GetPath(), maxFact), SizeBytes: d.GetSizeBytes(), AvailableBytes: d.GetAvailableBytes(),
+			Inodes: d.GetInodes(), AvailableInodes: d.GetAvailableInodes(),
+		})
 	}
 	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
 		// A truncated key is useless.
@@ -281,12 +318,18 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 }
 
 // eventOf returns the event for a failure, an audit difference or a drift repair, and nil for other changes.
-func eventOf(s *session, c *agentv1.ResourceChange) *provisionrv1.Event {
+func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisionrv1.Event {
 	e := &provisionrv1.Event{Time: c.GetAt(), Machine: s.machine, Slot: s.slot}
 	switch {
 	case c.GetError() != "":
 		e.Reason, e.Warning = "ResourceFailed", true
 		e.Message = fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
+		if e.Failure = failureOf(c.GetFailure()); e.Failure != nil {
+			e.Message = poolview.Line(e.Failure)
+		} else {
+			e.Failure = state.FailureFromText(text.Head(c.GetResource(), maxText), text.Head(c.GetError(), maxText))
+		}
+		e.Failure.Generation = generation
 	case c.GetAudit():
 		e.Reason, e.Warning = "AuditDifference", true
 		e.Message = fmt.Sprintf("%s differs from its desired state, and was left unchanged: %s", c.GetResource(), c.GetDiff())

@@ -44,6 +44,8 @@ type session struct {
 	// has had another status, overwritten is set. Only commitReports uses them.
 	committed   []time.Time
 	overwritten bool
+	// lowered is set if a report has been stored without the details that older servers do not know.
+	lowered bool
 	// commands counts the operators' commands in progress, which would end with the session.
 	commands atomic.Int32
 

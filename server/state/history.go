@@ -17,7 +17,7 @@ const (
 	MaxApplied = 65536
 )
 
-// history holds the rows that nearly every request adds, oldest first. They are only appended and dropped, so all snapshots of a store
+// history holds the rows that nearly every request adds, oldest first. They are appended and dropped, so the snapshots of a store
 // share one array, of which each sees its own part.
 type history struct {
 	events  []*provisionrv1.Event
@@ -39,6 +39,23 @@ func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
 	}
 	tx.meta.events = append(events, e)
 	tx.touched |= TableEvents
+}
+
+// UpdateEvent replaces the newest event that update returns another for. It looks no further once update reports stop, and reports
+// whether it replaced one. The event keeps its place and version, so those who follow events do not get it again.
+func (tx *Tx) UpdateEvent(update func(*provisionrv1.Event) (next *provisionrv1.Event, stop bool)) bool {
+	for i, e := range slices.Backward(tx.meta.events) {
+		switch next, stop := update(e); {
+		case next != nil:
+			tx.meta.events = slices.Clone(tx.meta.events) // Earlier snapshots share the array.
+			tx.meta.events[i] = next
+			tx.touched |= TableEvents
+			return true
+		case stop:
+			return false
+		}
+	}
+	return false
 }
 
 // Events yields the events after a log index, oldest first. After 0 yields all; any other index is one of the present

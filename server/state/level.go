@@ -1,5 +1,12 @@
 package state
 
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
 // BaseLevel is the feature level of the oldest supported release. Nothing at or below it is gated.
 //
 // Feature levels let members of two releases share one log. The leader raises the cluster's level once every member supports a
@@ -24,6 +31,8 @@ const (
 	LevelLostMachines = 5
 	// LevelAuthorities merges concurrent changes of an authority, and keeps its private key decryptable.
 	LevelAuthorities = 5
+	// LevelFailures stores failures as values and counts their repetitions, and makes the state machine's guard count as the leader does.
+	LevelFailures = 6
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
@@ -31,3 +40,24 @@ func (s *Snapshot) FeatureLevel() uint32 { return max(BaseLevel, s.Cluster().Get
 
 // LevelConditions is the feature level from which a command can carry a precondition and a fingerprint.
 const LevelConditions = 5
+
+// Lower clears the fields of m, at any depth outside maps, whose since_level is above a level. It reports whether there were any. It
+// is for details that a command can do without while older servers remain.
+func Lower(m proto.Message, level uint32) (cleared bool) {
+	r := m.ProtoReflect()
+	for f, v := range r.Range {
+		switch {
+		case proto.GetExtension(f.Options(), provisionrv1.E_SinceLevel).(uint32) > level:
+			r.Clear(f)
+			cleared = true
+		case f.Kind() != protoreflect.MessageKind || f.IsMap():
+		case f.IsList():
+			for i := range v.List().Len() {
+				cleared = Lower(v.List().Get(i).Message().Interface(), level) || cleared
+			}
+		default:
+			cleared = Lower(v.Message().Interface(), level) || cleared
+		}
+	}
+	return cleared
+}

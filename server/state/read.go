@@ -91,6 +91,11 @@ func (s *Snapshot) MachinesOf(pool string) iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, "pool", key(pool))
 }
 
+// MachinesAt yields the machines that one slot of a pool has or had.
+func (s *Snapshot) MachinesAt(pool string, index uint32) iter.Seq[*provisionrv1.Machine] {
+	return scan[*provisionrv1.Machine](s, TableMachines, "pool", appendUint(key(pool), uint64(index)))
+}
+
 // Slot returns the slot, or nil. A pool has a slot for every index up to its size, held or not.
 func (s *Snapshot) Slot(name string) *provisionrv1.Slot {
 	return get[*provisionrv1.Slot](s, TableSlots, key(name))

@@ -67,3 +67,15 @@ func (s *Snapshot) PoolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 	}
 	return s.PoolAt(p, Wanted(p, m))
 }
+
+// SameForMachines reports whether two specs differ at most in fields that do not affect machines, such as the size.
+func SameForMachines(a, b *provisionrv1.PoolSpec) bool {
+	return proto.Equal(ofMachines(a), ofMachines(b))
+}
+
+func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
+	s = ShallowCopy(s)
+	s.Size, s.MinSize, s.Safety, s.Rollout, s.Records, s.Endpoints = 0, nil, nil, nil, nil, nil
+	s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = nil, nil, nil, nil
+	return s
+}

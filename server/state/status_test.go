@@ -34,30 +34,3 @@ func TestOutdated(t *testing.T) {
 		})
 	}
 }
-
-// TestPoolStatusWithHeirs counts heirs as machines, and for nothing else.
-func TestPoolStatusWithHeirs(t *testing.T) {
-	store := New()
-	pool := &provisionrv1.Pool{Metadata: meta1("web"), Spec: &provisionrv1.PoolSpec{Size: 1}}
-	write(t, store, 1, func(tx *Tx) {
-		tx.Put(pool)
-		tx.Put(&provisionrv1.Slot{Metadata: meta1("web-1"), Pool: "web", Index: 1, Holder: "m-1", Heir: "m-2"})
-		for id, phase := range map[string]provisionrv1.Phase{"m-1": provisionrv1.Phase_PHASE_READY, "m-2": provisionrv1.Phase_PHASE_FAILED} {
-			tx.Put(&provisionrv1.Machine{Metadata: meta1(id), Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1", Index: 1},
-				Status: &provisionrv1.MachineStatus{Phase: phase, Agent: &provisionrv1.AgentStatus{Converged: true}}})
-		}
-	})
-	store.Publish()
-	status := PoolStatus(store.Read(), pool)
-	if status.GetReady() != 1 || status.GetMachines() != 2 || status.GetState() != PoolReady || status.GetMessage() != "machines prepared to take over: 1" {
-		t.Errorf("status %v", status)
-	}
-	write(t, store, 2, func(tx *Tx) {
-		tx.Put(&provisionrv1.Machine{Metadata: meta1("m-2"), Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1", Index: 1},
-			Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_PENDING, Reason: Waiting + "quota"}})
-	})
-	store.Publish()
-	if got, want := PoolStatus(store.Read(), pool).GetMessage(), "machines prepared to take over: 1; web-1 is waiting: quota"; got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-}

@@ -276,45 +276,6 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-func TestPoolStatus(t *testing.T) {
-	phase := func(p provisionrv1.Phase, generation uint64) *provisionrv1.MachineStatus {
-		return &provisionrv1.MachineStatus{Phase: p, Reason: "because", ProvenGeneration: generation,
-			Agent: &provisionrv1.AgentStatus{PoolGeneration: 2, Converged: true}}
-	}
-	ready, gone, failed := provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_GONE, provisionrv1.Phase_PHASE_FAILED
-	one := uint32(1)
-	for name, test := range map[string]struct {
-		least    *uint32
-		machines []*provisionrv1.MachineStatus
-		want     string
-		ready    uint32
-	}{
-		"empty":          {nil, nil, PoolProgressing, 0},
-		"ready":          {nil, []*provisionrv1.MachineStatus{phase(ready, 2), phase(ready, 2)}, PoolReady, 2},
-		"old generation": {nil, []*provisionrv1.MachineStatus{phase(ready, 1), phase(ready, 2)}, PoolProgressing, 1},
-		"failed":         {nil, []*provisionrv1.MachineStatus{phase(failed, 0), phase(ready, 2)}, PoolDegraded, 1},
-		"enough":         {&one, []*provisionrv1.MachineStatus{phase(failed, 0), phase(ready, 2)}, PoolReady, 1},
-		"gone":           {nil, []*provisionrv1.MachineStatus{phase(gone, 0), phase(ready, 2), phase(ready, 2)}, PoolReady, 2},
-		"on trial":       {&one, []*provisionrv1.MachineStatus{phase(ready, 2), phase(ready, 1)}, PoolProgressing, 1},
-	} {
-		s := New()
-		p := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "p", Generation: 2}, Spec: &provisionrv1.PoolSpec{Size: 2, MinSize: test.least}}
-		if name == "on trial" {
-			p.Rollout = &provisionrv1.Rollout{Settled: 1, Members: 2}
-		}
-		write(t, s, 1, func(tx *Tx) {
-			tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: LevelProven})
-			tx.Put(p)
-			for i, status := range test.machines {
-				tx.Put(&provisionrv1.Machine{Metadata: meta1(fmt.Sprint("m", i)), Spec: &provisionrv1.MachineSpec{Pool: "p", Index: uint32(i)}, Status: status})
-			}
-		})
-		if got := PoolStatus(s.Read(), p); got.GetState() != test.want || got.GetReady() != test.ready {
-			t.Errorf("%s: %v, want %s with %d ready", name, got, test.want, test.ready)
-		}
-	}
-}
-
 func TestForksAndAbortsShareNoHistory(t *testing.T) {
 	add := func(s *Store, index uint64, reason string) {
 		write(t, s, index, func(tx *Tx) { tx.AddEvent(&provisionrv1.Event{Reason: reason}, at(index)) })

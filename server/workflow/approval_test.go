@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -17,7 +18,7 @@ func TestApprovalNeedsItsQuorum(t *testing.T) {
 		w.launch(canary)
 		w.reaches(runstate.Waiting, "for approval")
 		w.contains(w.notified(), "provisionr workflow approve flow-1")
-		if w.Read().Away(w.Read().Pool("web"), "") != 0 {
+		if poolview.Of(w.Read(), w.Read().Pool("web")).Budget.Out != 0 {
 			t.Error("the run holds a turn while it waits")
 		}
 		w.refused(w.approve("ann"), "other than the starter")

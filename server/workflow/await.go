@@ -3,13 +3,17 @@ package workflow
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -45,10 +49,8 @@ func (t target) unready(s *state.Snapshot) string {
 	if pool == nil {
 		return "pool " + t.pool + " no longer exists"
 	}
-	if status := state.PoolStatus(s, pool); status.GetState() != state.PoolReady {
-		return joinReasons("pool "+t.pool+" is "+status.GetState(), status.GetMessage())
-	}
-	return ""
+	obstacle, _ := poolview.Of(s, pool).Await(pool.GetMetadata().GetGeneration())
+	return obstacle
 }
 
 // parallel maps items through f concurrently.
@@ -80,11 +82,24 @@ func (x *executor) await(ctx context.Context, obstacle func() string) outcome {
 	}
 }
 
-func (x *executor) awaitPools(ctx context.Context, pools ...string) outcome {
-	for _, pool := range pools {
-		x.await(ctx, func() string { return target{pool: pool}.unready(x.Store.Read()) })
-	}
-	return outcome{}
+// awaitGenerations waits until each pool is ready with a generation. It fails once one of them is halted, rolled back or superseded.
+func (x *executor) awaitGenerations(ctx context.Context, generations map[string]uint64) (out outcome) {
+	x.await(ctx, func() (first string) {
+		s := x.Store.Read()
+		for _, name := range slices.Sorted(maps.Keys(generations)) {
+			obstacle, final := "pool "+name+" no longer exists", true
+			if pool := s.Pool(name); pool != nil {
+				obstacle, final = poolview.Of(s, pool).Await(generations[name])
+			}
+			if final {
+				out = outcomeOf(errs.New(errs.Conflict, "%s", obstacle))
+				return ""
+			}
+			first = cmp.Or(first, obstacle)
+		}
+		return first
+	})
+	return out
 }
 
 // awaitReady waits until the target is ready with fresh proofs, stays ready for the soak time, and proves itself again after it.

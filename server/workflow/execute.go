@@ -81,22 +81,22 @@ func (s scalePool) execute(ctx context.Context, x *executor) outcome {
 	if err := persist(ctx, func() error { return x.Actor.Scale(ctx, x.caller(), x.key, s.pool, s.size) }); err != nil {
 		return outcomeOf(err)
 	}
-	return x.awaitPools(ctx, s.pool)
+	return x.awaitGenerations(ctx, map[string]uint64{s.pool: x.Store.Read().Pool(s.pool).GetMetadata().GetGeneration()})
 }
 
 // applyManifest applies a manifest and waits until its pools are ready.
 type applyManifest string
 
 func (a applyManifest) execute(ctx context.Context, x *executor) outcome {
-	var pools []string
+	var generations map[string]uint64
 	err := persist(ctx, func() (err error) {
-		pools, err = x.Actor.Apply(ctx, x.caller(), x.key, string(a))
+		generations, err = x.Actor.Apply(ctx, x.caller(), x.key, string(a))
 		return err
 	})
 	if err != nil {
 		return outcomeOf(err)
 	}
-	return x.awaitPools(ctx, pools...)
+	return x.awaitGenerations(ctx, generations)
 }
 
 // removeMachine takes the machine with this id out of its pool.

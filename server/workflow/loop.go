@@ -36,7 +36,7 @@ type Agents interface {
 type Actor interface {
 	Scale(ctx context.Context, who *provisionrv1.Caller, requestID, pool string, size uint32) error
 	// Apply returns the names of the manifest's pools.
-	Apply(ctx context.Context, who *provisionrv1.Caller, requestID, manifest string) (pools []string, err error)
+	Apply(ctx context.Context, who *provisionrv1.Caller, requestID, manifest string) (generations map[string]uint64, err error)
 	Remove(ctx context.Context, who *provisionrv1.Caller, requestID, machine string) error
 }
 

@@ -290,7 +290,7 @@ func (p *machinePlanner) advanceSettling() {
 	case !p.ready():
 		p.setReason(p.record.GetStatus().GetReason())
 	default:
-		p.setReason(state.PoolHealth(p.snapshot, p.snapshot.Pool(p.record.GetSpec().GetPool())))
+		p.setReason(p.snapshot.Pool(p.record.GetSpec().GetPool()).GetRollout().GetWait().GetMessage())
 	}
 }
 

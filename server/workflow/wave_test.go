@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -62,7 +63,7 @@ func TestTwoRunsShareTheBudgetAndNeverAMachine(t *testing.T) {
 func TestRunAndRolloutShareTheBudget(t *testing.T) {
 	inWorld(t, 3, func(w *world) {
 		w.Check = func(*reconciletest.World) {
-			if away := w.Read().Away(w.Read().Pool("web"), ""); away > 1 {
+			if away := poolview.Of(w.Read(), w.Read().Pool("web")).Budget.Out; away > 1 {
 				t.Fatalf("%d machines are away", away)
 			}
 		}

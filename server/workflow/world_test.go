@@ -253,8 +253,9 @@ func (a actor) Scale(_ context.Context, who *provisionrv1.Caller, _, pool string
 	return a.w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: pool, Size: size}}})
 }
 
-func (a actor) Apply(_ context.Context, who *provisionrv1.Caller, _, manifest string) ([]string, error) {
-	return nil, a.w.apply(who, manifest)
+func (a actor) Apply(_ context.Context, who *provisionrv1.Caller, _, manifest string) (map[string]uint64, error) {
+	err := a.w.apply(who, manifest)
+	return map[string]uint64{"web": a.w.Read().Pool("web").GetMetadata().GetGeneration()}, err
 }
 
 func (a actor) Remove(_ context.Context, who *provisionrv1.Caller, _, id string) error {

@@ -12,6 +12,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -45,7 +46,7 @@ func TestRolloutRate(t *testing.T) {
 		w.Until("all machines are ready", w.Ready("web", *changed))
 		w.Until("the first generation is proven", proven)
 		w.Check = func(w *reconciletest.World) {
-			if away := w.Read().Away(w.Read().Pool("web"), ""); away > int(budget) {
+			if away := poolview.Of(w.Read(), w.Read().Pool("web")).Budget.Out; away > int(budget) {
 				t.Fatalf("%d machines are away, with a budget of %d", away, budget)
 			}
 		}

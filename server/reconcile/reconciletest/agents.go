@@ -153,7 +153,7 @@ func (w *World) agent(id string) {
 type observation struct {
 	snapshot                    *state.Snapshot
 	boot, rebootRequired, waits string
-	converged                   bool
+	converged, crashes          bool
 }
 
 // report commits the changes in a machine's status and proofs.
@@ -161,7 +161,7 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	boot := w.bootID(id)
 	converged, waits := w.serve(id, files(s, m), state.Served(m) && m.GetStatus().GetTurn() == nil)
-	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged}
+	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged, w.crashes(id)}
 	if w.reported[id] == seen {
 		return // This keeps idle hours of virtual time cheap.
 	}
@@ -189,6 +189,9 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 		}
 	}
 	named := s.Slot(m.GetSpec().GetSlot()).GetHolder() == id
+	if prove(id, "services", !seen.crashes); seen.crashes && len(report.Proofs) > 0 {
+		report.Proofs[0].Failure = &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, Subject: "service/web.service", Cause: "crash loop"}
+	}
 	prove(id, "clock", true)
 	prove(id, "dns.forward", named)
 	prove(id, "dns.reverse", named)

@@ -18,6 +18,7 @@ type service struct {
 
 // serve restarts a service with the given number of files, unless it must wait for a turn. waits lists the pending interruptions.
 func (w *World) serve(id string, files int, wait bool) (converged bool, waits []string) {
+	crashes := w.crashes(id)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s, runs := w.services[id]
@@ -25,13 +26,22 @@ func (w *World) serve(id string, files int, wait bool) (converged bool, waits []
 	case !runs:
 		s = service{files: files}
 	case s.files == files:
-	case wait:
+	case wait && !crashes:
 		return false, []string{"restart web.service"}
 	default:
 		s = service{files: files, back: time.Now().Add(w.Restart)}
 	}
 	w.services[id] = s
 	return !time.Now().Before(s.back), nil
+}
+
+// crashes reports whether a machine's service is in a crash loop.
+func (w *World) crashes(id string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.services[id]
+	after, ever := w.Crashes[s.files]
+	return ever && !time.Now().Before(s.back.Add(after))
 }
 
 // Down returns the slots that the servers have taken out of service for a restart, reboot or replacement. It ignores broken machines.

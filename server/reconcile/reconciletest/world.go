@@ -20,6 +20,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
@@ -56,6 +57,8 @@ type Config struct {
 	Boot time.Duration
 	// Restart is how long a service is down after the pool's files change. Default: 0.
 	Restart time.Duration
+	// Crashes says, by the number of files, how long after its start a service falls into a crash loop. Default: never.
+	Crashes map[int]time.Duration
 	// Tick is how often agents do their next step. Default: 500ms.
 	Tick time.Duration
 	// Loop changes the configuration of each server's loop; nil leaves it.
@@ -290,7 +293,7 @@ func (w *World) Empty(pool string) func(*state.Snapshot) bool {
 func (w *World) Describe() string {
 	var b strings.Builder
 	for p := range w.Read().Pools() {
-		status := state.PoolStatus(w.Read(), p)
+		status := poolview.Of(w.Read(), p).Status()
 		fmt.Fprintf(&b, "%s at generation %d, settled %d: %s: %s\n", p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(),
 			state.Wanted(p, nil), status.GetState(), status.GetMessage())
 	}

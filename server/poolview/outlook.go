@@ -1,4 +1,4 @@
-package state
+package poolview
 
 import (
 	"fmt"
@@ -6,32 +6,30 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // maxJobLines bounds the machines that an outlook names.
 const maxJobLines = 5
 
-// Moment formats a time for a sentence.
-func Moment(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
-
 // outlook describes what a pool's lifetimes, jobs and scaling are doing and will do next.
-func outlook(s *Snapshot, p *provisionrv1.Pool) []string {
+func outlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 	if p.GetMetadata().GetDeleted() != nil {
 		return nil
 	}
 	return slices.Concat(lifetimeOutlook(s, p), scalingOutlook(p), jobsOutlook(s, p))
 }
 
-func lifetimeOutlook(s *Snapshot, p *provisionrv1.Pool) (lines []string) {
+func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 	held := ""
 	if s.Paused(p) {
 		held = ", but not while rollouts are paused"
 	}
 	switch f := p.GetFleet(); {
 	case f.GetExpired():
-		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s", Moment(f.GetExpires().AsTime()), held))
+		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s", state.Moment(f.GetExpires().AsTime()), held))
 	case f.GetExpires() != nil:
-		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl", Moment(f.GetExpires().AsTime()), held))
+		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl", state.Moment(f.GetExpires().AsTime()), held))
 	}
 	if p.GetSpec().GetMachineTtl() == nil {
 		return lines
@@ -39,12 +37,12 @@ func lifetimeOutlook(s *Snapshot, p *provisionrv1.Pool) (lines []string) {
 	var oldest string
 	var first time.Time
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		if end, ok := EndOfLife(p, m); ok && m.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING && (oldest == "" || end.Before(first)) {
+		if end, ok := state.EndOfLife(p, m); ok && m.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING && (oldest == "" || end.Before(first)) {
 			oldest, first = m.GetSpec().GetSlot(), end
 		}
 	}
 	if oldest != "" {
-		lines = append(lines, fmt.Sprintf("the oldest machine, %s, is replaced in its turn after %s%s", oldest, Moment(first), held))
+		lines = append(lines, fmt.Sprintf("the oldest machine, %s, is replaced in its turn after %s%s", oldest, state.Moment(first), held))
 	}
 	return lines
 }
@@ -56,16 +54,16 @@ func scalingOutlook(p *provisionrv1.Pool) []string {
 	}
 	lines := []string{fmt.Sprintf("the pool scales between %d and %d, and needs %d: %s", policy.GetMin(), policy.GetMax(), status.GetNeeded(), status.GetReason())}
 	if at := status.GetShrinks(); at != nil {
-		lines = append(lines, fmt.Sprintf("it shrinks after %s unless it needs its machines again", Moment(at.AsTime())))
+		lines = append(lines, fmt.Sprintf("it shrinks after %s unless it needs its machines again", state.Moment(at.AsTime())))
 	}
 	if status.GetError() != "" {
 		lines = append(lines, fmt.Sprintf("the demand is unknown since %s: %s; fix scaling.demand or its source, and use `provisionr scale %s SIZE` until then",
-			Moment(status.GetErrorSince().AsTime()), status.GetError(), p.GetMetadata().GetName()))
+			state.Moment(status.GetErrorSince().AsTime()), status.GetError(), p.GetMetadata().GetName()))
 	}
 	return lines
 }
 
-func jobsOutlook(s *Snapshot, p *provisionrv1.Pool) []string {
+func jobsOutlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 	jobs := p.GetSpec().GetJobs()
 	if jobs == nil {
 		return nil
@@ -78,13 +76,13 @@ func jobsOutlook(s *Snapshot, p *provisionrv1.Pool) []string {
 			continue
 		}
 		counts[job.GetState()]++
-		if job.GetState() == JobUnknown {
-			lines = append(lines, fmt.Sprintf("%s counts as busy since %s: %s", slot, Moment(job.GetSince().AsTime()), job.GetError()))
+		if job.GetState() == state.JobUnknown {
+			lines = append(lines, fmt.Sprintf("%s counts as busy since %s: %s", slot, state.Moment(job.GetSince().AsTime()), job.GetError()))
 		}
-		if status.GetPhase() == provisionrv1.Phase_PHASE_DRAINING && (job.GetState() == JobBusy || job.GetState() == JobUnknown) {
+		if status.GetPhase() == provisionrv1.Phase_PHASE_DRAINING && (job.GetState() == state.JobBusy || job.GetState() == state.JobUnknown) {
 			limit := ""
 			if d := jobs.GetFinishWithin(); d != nil {
-				limit = ", or at " + Moment(status.GetSince().AsTime().Add(d.AsDuration()))
+				limit = ", or at " + state.Moment(status.GetSince().AsTime().Add(d.AsDuration()))
 			}
 			// By ID, because its replacement may have the name already.
 			lines = append(lines, fmt.Sprintf("%s is deleted when its job ends%s; `provisionr delete machine %s` does not wait", slot, limit, m.GetMetadata().GetName()))
@@ -93,5 +91,5 @@ func jobsOutlook(s *Snapshot, p *provisionrv1.Pool) []string {
 	if n := len(lines); n > maxJobLines {
 		lines = append(lines[:maxJobLines], fmt.Sprintf("and %d more", n-maxJobLines))
 	}
-	return slices.Insert(lines, 0, fmt.Sprintf("machines: %d busy, %d idle", counts[JobBusy], counts[JobIdle]))
+	return slices.Insert(lines, 0, fmt.Sprintf("machines: %d busy, %d idle", counts[state.JobBusy], counts[state.JobIdle]))
 }

@@ -1,0 +1,127 @@
+package change
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
+)
+
+const (
+	// defaultDeadline is how long a machine may take to be proven again.
+	defaultDeadline = 10 * time.Minute
+	// lastsFor is how long a failure that may be a hiccup must last before it halts a rollout.
+	lastsFor = 45 * time.Second
+	// defaultWatch is Nomad's default min_healthy_time.
+	defaultWatch = 10 * time.Second
+)
+
+// Watch returns how long a machine of a first wave must stay proven after it has started a service, before its generation counts as
+// proven on it.
+func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
+	if d := policy.GetHealthyFor(); d != nil {
+		return min(d.AsDuration(), defaultWatch)
+	}
+	return defaultWatch
+}
+
+// Deadline returns how long a machine may take to be proven again.
+func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
+	if d := policy.GetDeadline(); d != nil {
+		return d.AsDuration()
+	}
+	return defaultDeadline
+}
+
+// haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
+// has recovered.
+func (w *planner) haltOnFailure() bool {
+	if w.Halted != "" {
+		if slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed && s.AtRest && s.Proven == w.Generation }) {
+			w.step(Step{Op: Resume})
+		}
+		return false
+	}
+	othersToCome := slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Served && s.Proven != w.Generation })
+	for _, s := range w.Slots {
+		var why string
+		switch {
+		case !s.Served || s.Wanted != w.Generation:
+		case s.Proven != w.Generation:
+			why = w.failsToProve(s)
+		case othersToCome && w.failsSoonAfter(s):
+			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, poolview.Line(s.Failure))
+		}
+		if why == "" {
+			continue
+		}
+		op := Halt
+		if w.Undo {
+			op = Undo
+		}
+		w.step(Step{Op: op, Reason: why, Slot: s.Name, Failure: s.Failure})
+		return true
+	}
+	return false
+}
+
+// failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
+func (w *planner) failsToProve(s Slot) string {
+	if w.blamesGeneration(s) && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
+		return fmt.Sprintf("%s fails with it: %s", s.Name, poolview.Line(s.Failure))
+	}
+	if !w.overdue(s) {
+		return ""
+	}
+	why := fmt.Sprintf("%s was not proven within %s", s.Name, Deadline(w.Policy))
+	if s.Failure != nil {
+		why += ": " + poolview.Line(s.Failure)
+	}
+	return why
+}
+
+// blamesGeneration reports whether a machine has a failure that the newest generation may have caused.
+func (w *planner) blamesGeneration(s Slot) bool {
+	switch s.Failure.GetKind() {
+	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
+		return false
+	case provisionrv1.FailureKind_FAILURE_KIND_SILENT:
+		return s.Turn != nil
+	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
+		return true // An agent that cannot run a generation reports that under the one before.
+	}
+	// Until the agent has applied the generation, which may take long, proofs describe a machine that is half changed.
+	return s.Failure.GetGeneration() == w.Generation
+}
+
+// lasts reports whether a failure is more than a hiccup. One that is older than the rollout gets time even if it is final, because the
+// rollout may be its correction.
+func (w *planner) lasts(f *provisionrv1.Failure) bool {
+	since := f.GetSince().AsTime()
+	return poolview.SeverityOf(f) == poolview.Final && since.After(w.Since) || w.due(later(since, w.Since).Add(lastsFor))
+}
+
+// overdue reports whether a machine has missed the deadline of its turn or, if it needs none, of its change.
+func (w *planner) overdue(s Slot) bool {
+	deadline := Deadline(w.Policy)
+	switch {
+	case !s.WatchedUntil.IsZero():
+		return false
+	case s.Turn != nil && !s.AtRest && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline))):
+		return true
+	}
+	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
+}
+
+// failsSoonAfter reports whether a machine that has proven the newest generation went down so soon afterwards that the generation is
+// the likely cause. Once all machines may have it, that needs a restart: a resize is a generation too, and breaks nothing.
+func (w *planner) failsSoonAfter(s Slot) bool {
+	changed := s.Restarted || w.Settled != w.Generation
+	if !changed || !s.Down || !w.blamesGeneration(s) {
+		return false
+	}
+	soon := max(Deadline(w.Policy), w.Policy.GetHealthyFor().AsDuration())
+	return s.Failure.GetSince().AsTime().Before(s.ProvenAt.Add(soon)) && w.lasts(s.Failure)
+}

@@ -1,0 +1,49 @@
+package poolview
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// CheckFault describes the failure of a pool-wide check that passes on holds machines. It returns "" if the check is satisfied or is a
+// per-machine check.
+func CheckFault(name, on string, holds int) string {
+	switch {
+	case on == "any" && holds == 0:
+		return fmt.Sprintf("check %s holds on 0 machines, wanted at least one", name)
+	case on == "one" && holds != 1:
+		return fmt.Sprintf("check %s holds on %d machines, wanted exactly one", name, holds)
+	}
+	return ""
+}
+
+// Health describes a failing pool-wide check in one sentence, or returns "". Such a check must pass on any machine or on exactly
+// one, so its failure is no single machine's fault. Results come from the ready machines' latest proofs. A check is ignored until all
+// of them have it.
+func (v *Pool) Health() string {
+	s, p := v.snapshot, v.record
+	for _, c := range s.PoolAt(p, state.Wanted(p, nil)).GetSpec().GetChecks() {
+		if c.GetOn() != "any" && c.GetOn() != "one" {
+			continue
+		}
+		holds, asked := 0, true
+		for _, slot := range v.slots {
+			if !slot.Ready {
+				continue
+			}
+			asked = asked && slices.ContainsFunc(s.ChecksOf(p, slot.Holder), func(o *provisionrv1.Check) bool { return proto.Equal(o, c) })
+			if id := slot.Holder.GetMetadata().GetName(); passes(s.Proof(id, state.CheckAssumption(c), id)) {
+				holds++
+			}
+		}
+		if why := CheckFault(c.GetName(), c.GetOn(), holds); asked && why != "" {
+			return why
+		}
+	}
+	return ""
+}

@@ -1,0 +1,64 @@
+package poolview
+
+import (
+	"fmt"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Outcome returns what has become of a generation of a pool. Later generations that change nothing on machines continue it.
+func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provisionrv1.GenerationOutcome {
+	name, current := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
+	out := &provisionrv1.GenerationOutcome{Generation: generation}
+	is := func(state provisionrv1.OutcomeState, format string, args ...any) *provisionrv1.GenerationOutcome {
+		out.State, out.Message = state, fmt.Sprintf("generation %d of pool %s ", generation, name)+fmt.Sprintf(format, args...)
+		return out
+	}
+	for g := generation; ; g++ {
+		this, next, halted := s.Revision(name, g), s.Revision(name, g+1), p.GetRollout().GetHalted()
+		switch {
+		case this.GetProven():
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN, "was proven on all machines")
+		case g >= current && halted != "":
+			out.Failure = FailureOf(p.GetRollout().GetFailed(), p.GetRollout().GetFailure())
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_HALTED, "is halted: %s", halted)
+		case g >= current:
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PENDING, "is being rolled out")
+		case next.GetUndo() != nil:
+			undo := next.GetUndo()
+			out.EndedBy, out.Failure = g+1, FailureOf(undo.GetSlot(), undo.GetFailure())
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, "was rolled back to generation %d: %s", undo.GetTo(), undo.GetReason())
+		case this == nil || next == nil:
+			out.EndedBy = g + 1
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED, "was superseded, and its history is no longer kept")
+		case !state.SameForMachines(this.GetSpec(), next.GetSpec()):
+			out.EndedBy = g + 1
+			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
+				"was superseded by generation %d, from %s, before it was proven on all machines", g+1, next.GetCaller().GetName())
+		}
+	}
+}
+
+// FailureOf pairs a failure with its slot. It returns nil if there is no failure.
+func FailureOf(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
+	if f == nil {
+		return nil
+	}
+	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
+}
+
+// Await tells those who wait for a generation whether the pool is ready with it. If not, it returns why, and whether waiting is
+// pointless because the generation was halted, rolled back or superseded.
+func (v *Pool) Await(generation uint64) (obstacle string, final bool) {
+	outcome, status := Outcome(v.snapshot, v.record, generation), v.Status()
+	switch {
+	case outcome.GetEndedBy() != 0:
+		return outcome.GetMessage(), true
+	case status.GetState() == StateReady:
+		return "", false
+	case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_HALTED:
+		return outcome.GetMessage(), true
+	}
+	return fmt.Sprintf("pool %s is %s: %s", v.record.GetMetadata().GetName(), status.GetState(), status.GetMessage()), false
+}

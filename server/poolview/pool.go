@@ -1,0 +1,81 @@
+package poolview
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Pool is the view of a pool: its slots and their sums.
+type Pool struct {
+	Budget Budget
+	// Available counts the members that are ready, and UpToDate those of them that have proven the current generation.
+	Available, UpToDate int
+
+	snapshot *state.Snapshot
+	record   *provisionrv1.Pool
+	// slots is sorted by index.
+	slots []Slot
+}
+
+// Of returns the view of a pool.
+func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
+	v := &Pool{snapshot: s, record: p, Budget: Budget{Max: state.MaxUnavailable(p)}}
+	for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
+		v.Set(SlotOf(s, p, slot))
+	}
+	return v
+}
+
+func (v *Pool) find(index uint32) (int, bool) {
+	return slices.BinarySearchFunc(v.slots, index, func(s Slot, index uint32) int { return cmp.Compare(s.Index, index) })
+}
+
+// Slot returns the slot with an index, or the zero Slot.
+func (v *Pool) Slot(index uint32) Slot {
+	if i, ok := v.find(index); ok {
+		return v.slots[i]
+	}
+	return Slot{}
+}
+
+// Slots yields all slots by index, including those that were scaled away and still have a machine.
+func (v *Pool) Slots() iter.Seq[Slot] { return slices.Values(v.slots) }
+
+// Set adds or replaces a slot, and updates the sums.
+func (v *Pool) Set(s Slot) {
+	i, ok := v.find(s.Index)
+	if ok {
+		v.count(v.slots[i], -1)
+		v.slots[i] = s
+	} else {
+		v.slots = slices.Insert(v.slots, i, s)
+	}
+	v.count(s, 1)
+}
+
+func (v *Pool) count(s Slot, n int) {
+	v.Budget.count(s, n)
+	v.Available += when(s.Member && s.Ready, n)
+	v.UpToDate += when(s.Member && s.UpToDate, n)
+}
+
+// RefuseInterruption returns why a machine may not be interrupted now, or nil. One that is not ready, or has its turn, always may.
+func (v *Pool) RefuseInterruption(m *provisionrv1.Machine) *errs.Error {
+	if m.GetStatus().GetPhase() != ready || m.GetStatus().GetTurn() != nil {
+		return nil
+	}
+	others := v.Budget
+	if own := v.Slot(m.GetSpec().GetIndex()); own.Holder.GetMetadata().GetName() == m.GetMetadata().GetName() {
+		others.Remove(own)
+	}
+	if others.MayInterrupt() {
+		return nil
+	}
+	return errs.New(errs.Conflict, "machine %s is not interrupted: %d others of its pool do not serve, and its safety.maxUnavailable is %d",
+		m.GetSpec().GetSlot(), others.Out, others.Max).WithHint("wait until they are ready, or allow more in the pool")
+}

@@ -1,0 +1,79 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Objection returns why a proof keeps its machine from being ready, or nil: it holds, is allowed to be unprovable, or is only a
+// [Warning]. The caller may change the result.
+func Objection(proof *provisionrv1.Proof, unprovable []string) *provisionrv1.Failure {
+	cause := ""
+	switch state := proof.GetState(); {
+	case state == provisionrv1.ProofState_PROOF_STATE_PROVEN, Warning(proof):
+		return nil
+	case state != provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
+		cause = fmt.Sprintf("expected %s, found %s", proof.GetExpected(), proof.GetFound())
+	case slices.Contains(unprovable, proof.GetAssumption()):
+		return nil
+	default:
+		cause = "cannot be proven: " + proof.GetFound()
+	}
+	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Subject: proof.GetAssumption(), Cause: cause, Next: proof.GetRemedy()}
+	if state.IsCheck(proof.GetAssumption()) {
+		f.Kind = provisionrv1.FailureKind_FAILURE_KIND_CHECK
+	}
+	if proof.GetFailure() != nil {
+		f = state.ShallowCopy(proof.GetFailure())
+	}
+	f.Since = proof.GetAt()
+	return f
+}
+
+// Warning reports whether a proof fails for a reason that leaves its machine in service.
+func Warning(proof *provisionrv1.Proof) bool {
+	return proof.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_JOB
+}
+
+// Proofs returns the proofs about a machine as they stand now. Those of an observer that cannot repeat them are missing, unless
+// another observer proves the same. absent returns why an observer cannot, or ""; one that is recorded as silent never can.
+func Proofs(s *state.Snapshot, machineID string, absent func(observer *provisionrv1.Machine) string) []*provisionrv1.Proof {
+	var all []*provisionrv1.Proof
+	current := map[string]bool{}
+	for proof := range s.Proofs(machineID) {
+		observer := s.Machine(proof.GetObserver())
+		why := absent(observer)
+		if why == "" && observer.GetStatus().GetPhase() == unreachable {
+			why = NotConnected(observer)
+		}
+		if why == "" {
+			current[proof.GetAssumption()] = true
+		} else {
+			proof = state.ShallowCopy(proof)
+			observed := cmp.Or(observer.GetStatus().GetAgent().GetReported(), proof.GetAt())
+			proof.Missing = &provisionrv1.MissingProof{Reason: why, Observed: observed, Last: proof.GetState()}
+			proof.State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
+		}
+		all = append(all, proof)
+	}
+	return slices.DeleteFunc(all, func(p *provisionrv1.Proof) bool { return p.GetMissing() != nil && current[p.GetAssumption()] })
+}
+
+// NotConnected is the reason why the proofs of a machine without a session are missing.
+func NotConnected(m *provisionrv1.Machine) string {
+	return "the agent of " + m.GetSpec().GetSlot() + " is not connected"
+}
+
+// passes reports whether a check on the pool as a whole passes on the machine that a proof is about. Agents of feature level 5 have
+// no field for that: their format is "yes: " or "no: " and then a text.
+func passes(proof *provisionrv1.Proof) bool {
+	if proof != nil && proof.Holds != nil {
+		return proof.GetHolds()
+	}
+	return strings.HasPrefix(proof.GetFound(), "yes: ")
+}

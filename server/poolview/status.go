@@ -1,0 +1,150 @@
+package poolview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The states of a pool.
+const (
+	StateReady       = "ready"
+	StateProgressing = "progressing"
+	StateDegraded    = "degraded"
+	StateDeleting    = "deleting"
+)
+
+// maxFailures bounds the failures in a pool's status.
+const maxFailures = 10
+
+// Status sums a pool up for people. Heirs count as machines, but do not affect the pool's state because they are not in service yet.
+func (v *Pool) Status() *provisionrv1.PoolStatus {
+	p, c := v.record, v.census()
+	generation, size := p.GetMetadata().GetGeneration(), p.GetSpec().GetSize()
+	status := &provisionrv1.PoolStatus{
+		Machines: c.machines, Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
+		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p),
+	}
+	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
+		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), c.delay)
+		return status
+	}
+	status.Failures = slices.Concat(c.failures, c.warnings)
+	status.Failures = status.Failures[:min(len(status.Failures), maxFailures)]
+	least := size
+	if p.GetSpec().MinSize != nil {
+		least = min(size, p.GetSpec().GetMinSize())
+	}
+	switch unfinished := status.UpToDate < least || state.Wanted(p, nil) != generation; {
+	case unfinished && p.GetRollout().GetHalted() != "":
+		status.State, status.Message = StateDegraded, c.delay
+	case unfinished && c.down != "":
+		status.State, status.Message = StateDegraded, join(c.down, c.delay)
+	case unfinished:
+		status.State, status.Message = StateProgressing, join(v.progress(c), c.delay)
+	default:
+		status.State, status.Message = StateReady, cmp.Or(c.down, c.remark(p))
+		if why := v.Health(); why != "" && v.UpToDate > 0 {
+			status.State, status.Message = StateDegraded, why
+		}
+	}
+	return status
+}
+
+// progress describes how far a pool has come.
+func (v *Pool) progress(c census) string {
+	generation, size := v.record.GetMetadata().GetGeneration(), v.record.GetSpec().GetSize()
+	if v.Available == v.UpToDate {
+		return fmt.Sprintf("%d of %d machines are ready", v.Available, size)
+	}
+	text := fmt.Sprintf("%d of %d machines are up to date", v.UpToDate, size)
+	if n := v.Available - v.UpToDate - c.held; n > 0 {
+		text += fmt.Sprintf(", %d converge to generation %d", n, generation)
+	}
+	if c.held > 0 {
+		text += fmt.Sprintf(", %d get generation %d after them", c.held, generation)
+	}
+	return text
+}
+
+// census holds what a pool's status says beside the view's sums.
+type census struct {
+	machines uint32
+	// held counts the ready machines that have not been given the current generation.
+	heirs, held        int
+	failures, warnings []*provisionrv1.SlotFailure
+	// down describes the first machine that is down, and delay the first thing that the pool waits for.
+	down, delay string
+}
+
+func (v *Pool) census() census {
+	s, p := v.snapshot, v.record
+	var c census
+	if halted := p.GetRollout().GetHalted(); halted != "" {
+		c.delay = fmt.Sprintf("generation %d is halted: %s", p.GetMetadata().GetGeneration(), halted)
+	}
+	// Heirs and former holders can be blocked too, so this looks at machines instead of slots.
+	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
+		status, slot := m.GetStatus(), m.GetSpec().GetSlot()
+		if status.GetPhase() == gone {
+			continue
+		}
+		c.machines++
+		c.heirs += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
+		if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED {
+			c.delay = cmp.Or(c.delay, slot+" is "+Line(f))
+		}
+		c.delay = cmp.Or(c.delay, s.DrainHint(m))
+	}
+	free := 0
+	for _, slot := range v.slots {
+		free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
+		c.count(slot, p.GetMetadata().GetGeneration())
+	}
+	if free > 0 && p.GetMetadata().GetDeleted() == nil {
+		if err := s.Room(p); err != nil {
+			c.delay = cmp.Or(c.delay, fmt.Sprintf("%d cannot be created: %s", free, state.Sentence(err)))
+		}
+	}
+	return c
+}
+
+func (c *census) count(slot Slot, generation uint64) {
+	status := slot.Holder.GetStatus()
+	if slot.Failure != nil && len(c.failures) < maxFailures {
+		c.failures = append(c.failures, &provisionrv1.SlotFailure{Slot: slot.Name, Failure: slot.Failure})
+	}
+	for _, w := range status.GetWarnings()[:min(len(status.GetWarnings()), maxFailures-len(c.warnings))] {
+		c.warnings = append(c.warnings, &provisionrv1.SlotFailure{Slot: slot.Name, Failure: w})
+	}
+	switch agent := status.GetAgent(); {
+	case slot.Down && c.down == "":
+		c.down = slot.Name + ": " + status.GetReason()
+	case !slot.Ready || !slot.Member || slot.UpToDate:
+	case slot.Wanted != generation:
+		c.held++
+	case c.delay == "" && !agent.GetConverged() && agent.GetMessage() != "":
+		c.delay = slot.Name + ": " + agent.GetMessage()
+	}
+}
+
+// remark returns what is worth saying about a pool that is ready, or "".
+func (c census) remark(p *provisionrv1.Pool) string {
+	if why := p.GetFleet().GetScaling().GetError(); why != "" {
+		return "the demand is unknown: " + why
+	}
+	if c.heirs > 0 {
+		return join(fmt.Sprintf("machines prepared to take over: %d", c.heirs), c.delay)
+	}
+	if all := slices.Concat(c.failures, c.warnings); c.delay == "" && len(all) > 0 {
+		return all[0].GetSlot() + ": " + Line(all[0].GetFailure())
+	}
+	return c.delay
+}
+
+// join makes one sentence of two clauses, of which the second may be empty.
+func join(first, second string) string { return strings.TrimSuffix(first+"; "+second, "; ") }
