@@ -74,6 +74,35 @@ groups:
         annotations:
           summary: The assumption {{ $labels.assumption }} does not hold on {{ $labels.machine }}.
           description: Run `provisionr verify {{ $labels.pool }}`.
+      - alert: ProvisionrProofsMissing
+        expr: max by (pool) (provisionr_pool_proofs{result="missing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Proofs of pool {{ $labels.pool }} cannot be repeated, so nobody knows whether they hold.
+          description: Run `provisionr verify {{ $labels.pool }}`.
+      # Failed proofs and checks, and silent machines, have alerts of their own.
+      - alert: ProvisionrMachinesFailing
+        expr: max by (pool, kind) (provisionr_pool_failing_machines{kind!~"proof|check|silent|starting"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Machines of pool {{ $labels.pool }} have a failure of the kind {{ $labels.kind }}.
+          description: Run `provisionr describe pool {{ $labels.pool }}`.
+      - alert: ProvisionrPoolDegraded
+        expr: max by (pool) (provisionr_pool_state{state="degraded"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Pool {{ $labels.pool }} is degraded.
+          description: Run `provisionr describe pool {{ $labels.pool }}`.
+      - alert: ProvisionrDiskFillingUp
+        expr: max by (pool) (provisionr_pool_warnings{kind="disk"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A file system in pool {{ $labels.pool }} is running out of space or inodes.
+          description: Run `provisionr describe pool {{ $labels.pool }}`.
   - name: provisionr-machines
     rules:
       - alert: ProvisionrAgentDown

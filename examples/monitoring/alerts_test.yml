@@ -15,6 +15,11 @@ tests:
       - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="clock"}', values: _x30 1x30}
       - {series: 'provisionr_proof_failed{instance="s2", pool="web", machine="web-1", assumption="clock"}', values: _x30 1x30}
       - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="files"}', values: _x30 1x30}
+      - {series: 'provisionr_pool_proofs{pool="web", result="missing"}', values: 15x9 0x19 15x30}
+      - {series: 'provisionr_pool_failing_machines{pool="web", kind="crash_loop"}', values: 0x29 1x30}
+      - {series: 'provisionr_pool_failing_machines{pool="web", kind="starting"}', values: 1x60}
+      - {series: 'provisionr_pool_state{pool="web", state="degraded"}', values: _x30 1x30}
+      - {series: 'provisionr_pool_warnings{pool="web", kind="disk"}', values: 0x29 1x30}
       - {series: 'provisionr_machine_agent_up', values: 0x4 1x24 0x30}
       - {series: 'provisionr_machine_clock_offset_seconds', values: -2x60}
       - {series: 'provisionr_machine_round_trip_seconds', values: 4x29 0x30}
@@ -37,6 +42,10 @@ tests:
           - {labels: '{alertname="ProvisionrRolloutHalted"}', value: 1}
           - {labels: '{alertname="ProvisionrClockWrong"}', value: 1}
           - {labels: '{alertname="ProvisionrProofFailed"}', value: 1}
+          - {labels: '{alertname="ProvisionrProofsMissing"}', value: 1}
+          - {labels: '{alertname="ProvisionrMachinesFailing"}', value: 1}
+          - {labels: '{alertname="ProvisionrPoolDegraded"}', value: 1}
+          - {labels: '{alertname="ProvisionrDiskFillingUp"}', value: 1}
           - {labels: '{alertname="ProvisionrAgentDown"}', value: 1}
           - {labels: '{alertname="ProvisionrClockSkew"}', value: 1}
           - {labels: '{alertname="ProvisionrDiskAlmostFull"}', value: 1}

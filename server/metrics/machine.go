@@ -9,10 +9,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -35,14 +37,15 @@ func (m *Metrics) serveMachine(w http.ResponseWriter, r *http.Request) {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collector(func(out samples) {
-		collectRecord(out, snapshot, machine)
-		m.collectMeasurement(r.Context(), out, machine.GetMetadata().GetName())
+		collectRecord(out, machine)
+		up := m.collectMeasurement(r.Context(), out, machine.GetMetadata().GetName())
+		collectMachineProofs(out, snapshot, machine, up)
 	}))
 	// A duplicate in an agent's answer must not hide the other samples.
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }
 
-func collectRecord(out samples, snapshot *state.Snapshot, machine *provisionrv1.Machine) {
+func collectRecord(out samples, machine *provisionrv1.Machine) {
 	id, s := machine.GetMetadata().GetName(), machine.GetStatus()
 	out.add("machine_info", "The machine's ID and software.", 1,
 		"id", id, "agent_version", s.GetAgent().GetVersion(), "os", s.GetFacts().GetOsRelease(), "kernel", s.GetFacts().GetKernel())
@@ -50,22 +53,41 @@ func collectRecord(out samples, snapshot *state.Snapshot, machine *provisionrv1.
 	out.add("machine_proven_generation", "The latest pool generation proven on the machine.", float64(s.GetProvenGeneration()))
 	out.add("machine_reboot_required", "Whether the machine needs a reboot.", oneIf(s.GetFacts().GetRebootRequired() != ""))
 	out.add("machine_cpus", "CPUs visible to the machine.", float64(s.GetFacts().GetCpus()))
-	for assumption, failed := range failedProofs(snapshot, id) {
-		out.add("machine_proof_failed", "Whether an assumption was found false.", oneIf(failed), "assumption", assumption)
-	}
 }
 
-func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID string) {
+// collectMachineProofs does not say of a missing proof whether it failed, because 0 would be read as proven.
+func collectMachineProofs(out samples, snapshot *state.Snapshot, machine *provisionrv1.Machine, up bool) {
+	id := machine.GetMetadata().GetName()
+	proofs := poolview.Proofs(snapshot, id, func(observer *provisionrv1.Machine) string {
+		if !up && observer.GetMetadata().GetName() == id {
+			return poolview.NotConnected(observer)
+		}
+		return ""
+	})
+	list := &provisionrv1.ListProofsResponse{Machines: []*provisionrv1.Machine{machine}, Proofs: proofs}
+	sheet := findings.NewSheet(snapshot.Pool(machine.GetSpec().GetPool()), list)
+	for _, assumption := range sheet.Assumptions {
+		if sheet.Result(machine, assumption) != findings.Missing {
+			failed := foundFalse(sheet.Proofs(machine, assumption))
+			out.add("machine_proof_failed", "Whether an assumption was found false.", oneIf(failed), "assumption", assumption)
+		}
+	}
+	out.add("machine_proofs_missing", "Assumptions whose proof cannot be repeated.", float64(sheet.Totals(machine)[findings.Missing]))
+}
+
+// collectMeasurement reports whether the agent answered.
+func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID string) (up bool) {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	sent := time.Now()
 	answer, err := m.config.Ask(ctx, machineID, &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{}}})
 	roundTrip := time.Since(sent)
 	// An agent of an older release answers that it cannot measure.
-	out.add("machine_agent_up", "Whether the agent answered this scrape.", oneIf(err == nil || errs.Is(err, errs.Conflict)))
+	up = err == nil || errs.Is(err, errs.Conflict)
+	out.add("machine_agent_up", "Whether the agent answered this scrape.", oneIf(up))
 	got := answer.GetMeasurement()
 	if got == nil {
-		return
+		return up
 	}
 	out.add("machine_round_trip_seconds", "How long the agent took to answer.", roundTrip.Seconds())
 	out.add("machine_clock_offset_seconds", "The machine's clock minus the server's, accurate to half the round trip.",
@@ -77,5 +99,10 @@ func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID
 		path := text.Head(fs.GetPath(), maxPath)
 		out.add("machine_filesystem_size_bytes", "The size of a file system.", float64(fs.GetSizeBytes()), "mountpoint", path)
 		out.add("machine_filesystem_available_bytes", "Space available to unprivileged users.", float64(fs.GetAvailableBytes()), "mountpoint", path)
+		if fs.GetInodes() > 0 {
+			out.add("machine_filesystem_inodes", "The inodes of a file system.", float64(fs.GetInodes()), "mountpoint", path)
+			out.add("machine_filesystem_available_inodes", "Inodes that are free.", float64(fs.GetAvailableInodes()), "mountpoint", path)
+		}
 	}
+	return up
 }

@@ -28,6 +28,8 @@ type Config struct {
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
 	// DNS returns the counters of each DNS listener.
 	DNS func() []dnsserver.Stats
+	// Connected returns the IDs of the machines whose agents are connected to any server, and whether all servers are counted.
+	Connected func() (map[string]bool, bool)
 	// Ask sends a request to a machine's agent, through whichever server it is connected to.
 	Ask func(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }

@@ -49,8 +49,12 @@ func putPool(tx *state.Tx, pool string, size uint32) {
 			Metadata: named("m-" + slot), Spec: &provisionrv1.MachineSpec{Pool: pool, Slot: slot, Index: i},
 			Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED, SessionSeen: true, Address: "2001:db8::1"},
 		})
-		tx.Put(&provisionrv1.Proof{Machine: "m-" + slot, Observer: "a", Assumption: "clock", State: provisionrv1.ProofState_PROOF_STATE_FAILED})
-		tx.Put(&provisionrv1.Proof{Machine: "m-" + slot, Observer: "b", Assumption: "clock", State: provisionrv1.ProofState_PROOF_STATE_PROVEN})
+		tx.Put(&provisionrv1.Proof{Machine: "m-" + slot, Observer: "m-web-1", Assumption: "clock", State: provisionrv1.ProofState_PROOF_STATE_FAILED})
+		tx.Put(&provisionrv1.Proof{
+			Machine: "m-" + slot, Observer: "m-" + slot, Assumption: "os", State: provisionrv1.ProofState_PROOF_STATE_PROVEN,
+			At: &timestamppb.Timestamp{Seconds: 1000},
+		})
+		tx.Put(&provisionrv1.Proof{Machine: "m-" + slot, Observer: "m-payroll-1", Assumption: "clock", State: provisionrv1.ProofState_PROOF_STATE_PROVEN})
 	}
 }
 
@@ -78,10 +82,11 @@ func newRig(t *testing.T) *rig {
 		Rollouts: func(*state.Snapshot) []*provisionrv1.RolloutStatus {
 			return []*provisionrv1.RolloutStatus{{Pool: "web", State: "halted"}}
 		},
-		DNS: func() []dnsserver.Stats { return []dnsserver.Stats{{Queries: 1}, {Queries: 2}} },
+		Connected: func() (map[string]bool, bool) { return nil, false },
+		DNS:       func() []dnsserver.Stats { return []dnsserver.Stats{{Queries: 1}, {Queries: 2}} },
 		Ask: func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
 			return &agentv1.Answer{Kind: &agentv1.Answer_Measurement{Measurement: &agentv1.Measurement{
-				Time: timestamppb.New(time.Now().Add(-time.Minute)), Filesystems: []*agentv1.FilesystemUsage{{Path: "/\"\n"}, {Path: "/\"\n"}},
+				Time: timestamppb.New(time.Now().Add(-time.Minute)), Filesystems: []*agentv1.FilesystemUsage{{Path: "/\"\n", Inodes: 10}, {Path: "/\"\n"}},
 			}}}, nil
 		},
 	})
@@ -133,6 +138,14 @@ func TestServerMetrics(t *testing.T) {
 	}
 }
 
+func TestProofsOfDisconnectedAgentsAreMissing(t *testing.T) {
+	r := newRig(t)
+	r.get("", "/metrics", http.StatusOK, `pool_proofs{pool="web",result="proven"} 1`, `pool_failing_machines{kind="proof",pool="web"} 1`)
+	r.config.Connected = func() (map[string]bool, bool) { return nil, true }
+	r.get("", "/metrics", http.StatusOK, `pool_proofs{pool="web",result="proven"} 0`, `pool_proofs{pool="web",result="missing"} 2`,
+		`pool_verified{pool="web"} 0`, `oldest_missing_proof_timestamp_seconds{pool="web"} 1000`)
+}
+
 func TestMachineMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -142,7 +155,10 @@ func TestMachineMetrics(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		r.get("web", "/metrics/machines/web-1", http.StatusOK, "agent_up 0", `phase{phase="degraded"} 1`)
+		body := r.get("web", "/metrics/machines/web-1", http.StatusOK, "agent_up 0", `phase{phase="degraded"} 1`, "proofs_missing 1")
+		if strings.Contains(body, `assumption="os"`) {
+			t.Errorf("a missing proof has a result:\n%s", body)
+		}
 	})
 }
 
@@ -166,6 +182,8 @@ func TestPoolTokenSeesOnlyItsMachines(t *testing.T) {
 }
 
 func (r *rig) everything() string {
+	// With these connected, some proofs fail and others are missing.
+	r.config.Connected = func() (map[string]bool, bool) { return map[string]bool{"m-web-1": true}, true }
 	return r.get("", "/metrics", http.StatusOK) + r.get("", "/metrics/machines/web-1", http.StatusOK)
 }
 

@@ -1,7 +1,12 @@
 package metrics
 
 import (
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -15,16 +20,38 @@ func (m *Metrics) collectPools(out samples) {
 		return
 	}
 	snapshot := m.config.State()
+	connected, complete := m.config.Connected()
+	absent := func(observer *provisionrv1.Machine) string {
+		if complete && !connected[observer.GetMetadata().GetName()] {
+			return poolview.NotConnected(observer)
+		}
+		return ""
+	}
 	for pool := range snapshot.Pools() {
 		if pool.GetMetadata().GetDeleted() == nil {
-			collectPool(out, snapshot, pool)
-			collectFailures(out, snapshot, pool.GetMetadata().GetName())
+			sheet := sheetOf(snapshot, pool, absent)
+			collectPool(out, snapshot, sheet.Pool)
+			collectProofs(out, sheet)
+			collectFailedProofs(out, snapshot, sheet)
+			collectFailures(out, sheet)
 		}
 	}
 	for _, r := range m.config.Rollouts(snapshot) {
 		out.add("rollout_state", "The state of the pool's rollout.", 1, "pool", r.GetPool(), "state", r.GetState())
 		out.add("rollout_proven_machines", "Machines on which the current generation is proven.", float64(r.GetDone()), "pool", r.GetPool())
 	}
+}
+
+// sheetOf returns what `provisionr verify --cached` shows of a pool.
+func sheetOf(snapshot *state.Snapshot, pool *provisionrv1.Pool, absent func(*provisionrv1.Machine) string) findings.Sheet {
+	list := &provisionrv1.ListProofsResponse{}
+	for machine := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
+		list.Machines = append(list.Machines, machine)
+		list.Proofs = append(list.Proofs, poolview.Proofs(snapshot, machine.GetMetadata().GetName(), absent)...)
+	}
+	withStatus := state.ShallowCopy(pool)
+	withStatus.Status = poolview.Of(snapshot, pool).Status()
+	return findings.NewSheet(withStatus, list)
 }
 
 func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool) {
@@ -36,6 +63,10 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 	out.add("pool_size", "The desired number of machines.", float64(size), "pool", name)
 	out.add("pool_min_size", "The number of machines that must be ready.", float64(minimum), "pool", name)
 	out.add("pool_generation", "The current generation of the pool's spec.", float64(pool.GetMetadata().GetGeneration()), "pool", name)
+	status := pool.GetStatus()
+	out.add("pool_state", "The pool's state.", 1, "pool", name, "state", status.GetState())
+	out.add("pool_ready_machines", "Machines that are ready, on any generation.", float64(status.GetAvailable()), "pool", name)
+	out.add("pool_up_to_date_machines", "Ready machines that have proven the current generation.", float64(status.GetUpToDate()), "pool", name)
 	phases := map[provisionrv1.Phase]int{}
 	for machine := range snapshot.MachinesOf(name) {
 		phases[machine.GetStatus().GetPhase()]++
@@ -47,27 +78,63 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 	}
 }
 
-func collectFailures(out samples, snapshot *state.Snapshot, pool string) {
-	total, named := 0, map[string]int{}
-	for slot := range snapshot.SlotsOf(pool) {
-		if slot.GetHolder() == "" {
-			continue
+func collectProofs(out samples, sheet findings.Sheet) {
+	pool := sheet.Pool.GetMetadata().GetName()
+	out.add("pool_verified", "Whether `provisionr verify --cached` passes.", oneIf(sheet.Holds()), "pool", pool)
+	for result, n := range sheet.Totals(sheet.Machines...) {
+		out.add("pool_proofs", "Assumptions on machines, by result.", float64(n), "pool", pool, "result", findings.Result(result).String())
+	}
+	var reported []float64
+	for _, gap := range sheet.Gaps() {
+		if gap.Observed != nil {
+			reported = append(reported, float64(gap.Observed.GetSeconds()))
 		}
-		for assumption, failed := range failedProofs(snapshot, slot.GetHolder()) {
-			if failed && named[assumption] < maxFailing && total < maxFailures {
+	}
+	if len(reported) > 0 {
+		out.add("pool_oldest_missing_proof_timestamp_seconds", "When the oldest missing proof was last reported.", slices.Min(reported), "pool", pool)
+	}
+}
+
+func collectFailedProofs(out samples, snapshot *state.Snapshot, sheet findings.Sheet) {
+	pool := sheet.Pool.GetMetadata().GetName()
+	total, named := 0, map[string]int{}
+	for _, machine := range sheet.Machines {
+		slot := machine.GetSpec().GetSlot()
+		if snapshot.Slot(slot).GetHolder() != machine.GetMetadata().GetName() {
+			continue // An heir would repeat its slot's series.
+		}
+		for _, assumption := range sheet.Assumptions {
+			if foundFalse(sheet.Proofs(machine, assumption)) && named[assumption] < maxFailing && total < maxFailures {
 				named[assumption]++
 				total++
-				out.add("proof_failed", "An assumption that does not hold on a machine.", 1, "pool", pool, "machine", slot.GetMetadata().GetName(), "assumption", assumption)
+				out.add("proof_failed", "An assumption that does not hold on a machine.", 1, "pool", pool, "machine", slot, "assumption", assumption)
 			}
 		}
 	}
 }
 
-// failedProofs says for each assumption about a machine whether any observer found it false.
-func failedProofs(snapshot *state.Snapshot, machineID string) map[string]bool {
-	failed := map[string]bool{}
-	for p := range snapshot.Proofs(machineID) {
-		failed[p.GetAssumption()] = failed[p.GetAssumption()] || p.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED
+func foundFalse(proofs []*provisionrv1.Proof) bool {
+	return slices.ContainsFunc(proofs, func(p *provisionrv1.Proof) bool { return p.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED })
+}
+
+// collectFailures has a sample for every kind, so that a pool's series do not depend on what fails.
+func collectFailures(out samples, sheet findings.Sheet) {
+	failing, warnings := map[provisionrv1.FailureKind]int{}, map[provisionrv1.FailureKind]int{}
+	for _, machine := range sheet.Machines {
+		failing[findings.FailureOf(machine).GetKind()]++
+		for _, warning := range machine.GetStatus().GetWarnings() {
+			warnings[warning.GetKind()]++
+		}
 	}
-	return failed
+	pool := sheet.Pool.GetMetadata().GetName()
+	for number, name := range provisionrv1.FailureKind_name {
+		label := strings.ToLower(strings.TrimPrefix(name, "FAILURE_KIND_"))
+		switch kind := provisionrv1.FailureKind(number); kind {
+		case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED:
+		case provisionrv1.FailureKind_FAILURE_KIND_DISK, provisionrv1.FailureKind_FAILURE_KIND_JOB:
+			out.add("pool_warnings", "Warnings about machines that stay in service.", float64(warnings[kind]), "pool", pool, "kind", label)
+		default:
+			out.add("pool_failing_machines", "Machines by what fails on them.", float64(failing[kind]), "pool", pool, "kind", label)
+		}
+	}
 }
