@@ -121,7 +121,8 @@ func (f *fake) UndoRollout(_ context.Context, r *provisionrv1.UndoRolloutRequest
 
 func (f *fake) ListRevisions(context.Context, *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {
 	return &provisionrv1.ListRevisionsResponse{Revisions: []*provisionrv1.RevisionInfo{
-		{Generation: 6, At: hoursAgo(), Caller: &provisionrv1.Caller{Name: "bob"}, Changes: []string{"files"}, As: 4, Machines: 3},
+		{Generation: 6, At: hoursAgo(), Caller: &provisionrv1.Caller{Name: "bob"}, Changes: []string{"files"}, As: 4, Machines: 3,
+			Undo: &provisionrv1.Undo{To: 4, Reason: "bob asked for it"}},
 		{Generation: 5, At: hoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"}, Changes: []string{"files", "services"}},
 		{Generation: 4, At: hoursAgo(), Proven: true},
 	}}, nil

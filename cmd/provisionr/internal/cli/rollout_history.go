@@ -13,6 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 func newRolloutHistory(o *options) *cobra.Command {
@@ -48,6 +49,9 @@ func revisionView() view {
 			changed := strings.Join(r.GetChanges(), ", ")
 			if r.GetAs() != 0 && changed != "size" && changed != "" {
 				changed += fmt.Sprintf(" (as generation %d)", r.GetAs())
+			}
+			if undo := r.GetUndo(); undo != nil {
+				changed += fmt.Sprintf("; rolls back generation %d: %s", r.GetGeneration()-1, findings.UndoCause(undo))
 			}
 			return []any{dec(r.GetGeneration()), age(r.GetAt()), orDash(r.GetCaller().GetName()), proven, dec(r.GetMachines()), orDash(changed)}
 		})}
