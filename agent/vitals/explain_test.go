@@ -16,12 +16,13 @@ func TestCauseIsTheProgramsOwnLine(t *testing.T) {
 		},
 		{"nginx: [emerg] bind() to 0.0.0.0:80 failed\nnginx: giving up", "exit-code", "bind() to 0.0.0.0:80 failed"},
 		{
-			"Error: pg_ctl start exited with status 1:\n2026-01-02 03:04:05.678 GMT [71] LOG:  unrecognized configuration parameter \"x\"\n" +
+			"Error: pg_ctl start exited with status 1:\n" +
+				"2026-01-02 03:04:05.678 GMT [71] LOG:  unrecognized configuration parameter \"x\"\n" +
 				"2026-01-02 03:04:05.678 GMT [71] FATAL:  configuration file contains errors",
 			"protocol", `unrecognized configuration parameter "x"`,
 		},
 		{"Traceback (most recent call last):\n  File \"a\", line 1\n    raise Error\nKeyError: 'port'", "exit-code", "KeyError: 'port'"},
-		{"Exception in thread \"main\" Oops\n\tat a.B(B.java:1)\nCaused by: java.net.BindException: no", "exit-code", "java.net.BindException: no"},
+		{"Exception: oops\n\tat a.B(B.java:1)\nCaused by: java.net.BindException: no", "exit-code", "java.net.BindException: no"},
 		{"WARN unknown option x\n2026-01-02T03:04:05Z ERROR no database\nbye", "exit-code", "no database"},
 		{"2026/01/02 03:04:05 cannot start", "exit-code", "cannot start"},
 		{"INFO listening", "exit-code", "exited with status 1"},

@@ -161,13 +161,14 @@ const (
 	starting  = agentv1.FailureKind_FAILURE_KIND_STARTING
 	// A unit that is down after one crash may well come back, so that gets the patience that a failed step gets.
 	crashedOnce = agentv1.FailureKind_FAILURE_KIND_STEP
+	contested   = agentv1.FailureKind_FAILURE_KIND_CONTESTED
 	cannotStart = agentv1.FailureKind_FAILURE_KIND_UNIT
 	crashLoop   = agentv1.FailureKind_FAILURE_KIND_CRASH_LOOP
 )
 
 // Graver reports whether a failure of kind a outranks one of kind b.
 func Graver(a, b agentv1.FailureKind) bool {
-	order := []agentv1.FailureKind{jobFailed, starting, fine, crashedOnce, agentv1.FailureKind_FAILURE_KIND_CONTESTED, cannotStart, crashLoop}
+	order := []agentv1.FailureKind{jobFailed, starting, fine, crashedOnce, contested, cannotStart, crashLoop}
 	return slices.Index(order, a) > slices.Index(order, b)
 }
 
