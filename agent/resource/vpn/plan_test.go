@@ -1,10 +1,12 @@
 package vpn
 
 import (
+	"context"
 	"encoding/base64"
 	"net/netip"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -177,6 +179,22 @@ func TestNoProgram(t *testing.T) {
 	tun := &tunnel{host: &h}
 	if err := tun.startProgram(t.Context()); err == nil || !strings.Contains(err.Error(), "no WireGuard") {
 		t.Errorf("got %v", err)
+	}
+}
+
+type programAt string
+
+func (p programAt) Program(context.Context, string) (string, error) { return string(p), nil }
+
+func TestAnotherBuildRestartsNothing(t *testing.T) {
+	h, _, units := hosttest.New(t)
+	units.Set(unit, host.Unit{Load: "loaded", Active: "active", Sub: "running"})
+	tun := &tunnel{host: &h, path: "/new", programs: programAt("/new")}
+	if err := tun.keepProgram(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if diff, err := tun.checkUnit(t.Context()); diff != "" || err != nil || slices.Contains(units.Log(), "restart "+unit) {
+		t.Errorf("got %q, %v after %q, want the unit written and not restarted", diff, err, units.Log())
 	}
 }
 

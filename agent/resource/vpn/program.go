@@ -75,17 +75,21 @@ func (t *tunnel) checkUnit(ctx context.Context) (string, error) {
 	return conffile.Check(t.host, unitFile(t.path), &conffile.Seen{})
 }
 
-// keepProgram restarts the program if its unit is not as desired.
+// keepProgram updates the program's unit, and starts it if it does not run. A restart would interrupt the VPN, so another build takes
+// over only at the next start.
 func (t *tunnel) keepProgram(ctx context.Context) error {
 	d, err := t.checkUnit(ctx)
 	if err != nil || d == "" {
 		return err
 	}
+	if u, err := t.host.Units.Unit(ctx, unit); err == nil && u.Runs() {
+		return t.installProgram(ctx)
+	}
 	return t.startProgram(ctx)
 }
 
-// startProgram fetches the program, writes its unit and runs it. It returns when the interface is there.
-func (t *tunnel) startProgram(ctx context.Context) error {
+// installProgram fetches the program and writes its unit.
+func (t *tunnel) installProgram(ctx context.Context) error {
 	if t.programs == nil {
 		return errs.New(errs.Unsupported, "cannot make interface %s: the kernel has no WireGuard", Link).
 			WithHint("install the program %q for this machine's architecture on the servers", program)
@@ -97,7 +101,12 @@ func (t *tunnel) startProgram(ctx context.Context) error {
 	if err := conffile.Apply(t.host, unitFile(path)); err != nil {
 		return err
 	}
-	if err := t.host.Units.DaemonReload(ctx); err != nil {
+	return t.host.Units.DaemonReload(ctx)
+}
+
+// startProgram installs the program and runs it. It returns when the interface is there.
+func (t *tunnel) startProgram(ctx context.Context) error {
+	if err := t.installProgram(ctx); err != nil {
 		return err
 	}
 	if err := t.host.Units.Restart(ctx, unit); err != nil {
