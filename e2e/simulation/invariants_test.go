@@ -99,10 +99,13 @@ func (w *world) poolsConverged(s *state.Snapshot) (err error) {
 		if status := poolview.Of(s, s.Pool(name)).Status(); status.GetState() != "ready" || int(status.GetReady()) != p.size {
 			err = errors.Join(err, fmt.Errorf("pool %s of size %d: %v; rollout %v", name, p.size, status, s.Pool(name).GetRollout()))
 		}
+		if view := poolview.Of(s, s.Pool(name)); view.Budget != (poolview.Budget{Max: p.budget}) || s.Pool(name).GetRollout().GetWait() != nil {
+			err = errors.Join(err, fmt.Errorf("pool %s is not at rest: budget %+v; rollout %v", name, view.Budget, s.Pool(name).GetRollout()))
+		}
 	}
 	for m := range s.Machines() {
 		status := m.GetStatus()
-		idle := status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetTurn() == nil && status.GetReplace() == ""
+		idle := status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetTurn() == nil && status.GetReplace() == "" && status.GetFailure() == nil
 		if !idle && status.GetPhase() != provisionrv1.Phase_PHASE_GONE {
 			err = errors.Join(err, fmt.Errorf("%s (%s) is %s: %q, turn %v, replace %q",
 				m.GetSpec().GetSlot(), m.GetMetadata().GetName(), status.GetPhase(), status.GetReason(), status.GetTurn(), status.GetReplace()))

@@ -5022,7 +5022,7 @@ components:
       description: Download is a binary or archive that is downloaded and verified by its hash.
       properties:
         extract:
-          description: Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the whole directory.
+          description: Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the files of the old one, and leaves files that others have added.
           type: boolean
         group:
           description: 'The group name. Default: root.'
@@ -5069,7 +5069,7 @@ components:
       description: Download is a binary or archive that is downloaded and verified by its hash.
       properties:
         extract:
-          description: Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the whole directory.
+          description: Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the files of the old one, and leaves files that others have added.
           type:
             - boolean
             - "null"
@@ -5429,7 +5429,7 @@ components:
           pattern: ^-?[0-9]+$
           type: string
         stage:
-          description: One of request, launch, boot, change, task, event or proof.
+          description: One of request, launch, boot, change, task, event, proof, failure or warning.
           type: string
         text:
           type: string

@@ -24,10 +24,17 @@ type diagnosis struct {
 // diagnose returns what is wrong with a machine whose agent is connected. objection is that of its proofs, or nil.
 func (p *planner) diagnose(m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
 	d := diagnosis{warnings: p.warnings(m)}
-	if f := poolview.Root(stepFailure(m), objection); f != nil {
-		d.failure = state.ShallowCopy(f)
-		d.failure.Generation, d.failure.Since = m.GetStatus().GetAgent().GetPoolGeneration(), p.since(m, f)
-		d.failure.Command = cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
+	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
+	f := poolview.Root(step, objection)
+	if f == nil {
+		return d
+	}
+	d.failure = state.ShallowCopy(f)
+	d.failure.Since, d.failure.Command = p.since(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
+	// A failed proof outlives the report of the generation that corrects it, until the proofs have been repeated.
+	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
+	if f == step || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash() {
+		d.failure.Generation = agent.GetPoolGeneration()
 	}
 	return d
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -21,7 +22,7 @@ const (
 
 // Machine explains a machine of the snapshot.
 func Machine(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.MachineExplanation {
-	steps := append(history(s, m), proofs(s, m)...)
+	steps := slices.Concat(history(s, m), proofs(s, m), failures(m))
 	if extra := len(steps) - maxSteps; extra > 0 {
 		steps = slices.Replace(steps, firstSteps, firstSteps+extra+1, &step{
 			Stage: "event", Text: fmt.Sprintf("%d steps are left out: see `provisionr events --machine %s`", extra+1, m.GetMetadata().GetName()),
@@ -42,7 +43,14 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		text += "; it is quarantined: " + status.GetQuarantined()
 	case s.DrainHint(m) != "":
 		text += "; " + s.DrainHint(m)
-	case agent.GetMessage() != "" && !agent.GetConverged() && !strings.Contains(text, agent.GetMessage()):
+	case status.GetFailure() != nil:
+		if line := poolview.Line(status.GetFailure()); line != status.GetReason() {
+			text += "; " + line
+		}
+		if status.GetStillServes() {
+			text += "; it stays in its pool's DNS names"
+		}
+	case agent.GetMessage() != "" && !agent.GetConverged() && agent.GetMessage() != status.GetReason():
 		text += "; its agent last reported: " + agent.GetMessage()
 	case !status.GetSessionSeen() && status.GetBootStage() != "":
 		text += "; its boot script last reported: " + status.GetBootStage()
@@ -62,7 +70,15 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	var steps []*step
 	var proven []string
 	failed := map[string]bool{}
-	for p := range s.Proofs(m.GetMetadata().GetName()) {
+	missing := map[string]bool{}
+	for _, p := range poolview.Proofs(s, m.GetMetadata().GetName(), func(*provisionrv1.Machine) string { return "" }) {
+		if why := p.GetMissing(); why != nil {
+			if !missing[why.GetReason()] {
+				text := fmt.Sprintf("proofs are missing: %s, and last reported at %s", why.GetReason(), state.Moment(why.GetObserved().AsTime()))
+				steps, missing[why.GetReason()] = append(steps, &step{Stage: "proof", Text: text, Time: why.GetObserved(), Warning: true}), true
+			}
+			continue
+		}
 		name := p.GetAssumption()
 		if p.GetObserver() != p.GetMachine() {
 			name += ", checked by " + cmp.Or(s.Machine(p.GetObserver()).GetSpec().GetSlot(), p.GetObserver()) + ","
@@ -84,6 +100,21 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	slices.Sort(proven)
 	if proven = slices.DeleteFunc(slices.Compact(proven), func(name string) bool { return failed[name] }); len(proven) > 0 {
 		steps = slices.Insert(steps, 0, &step{Stage: "proof", Text: "proven at the last check: " + strings.Join(proven, ", ")})
+	}
+	return steps
+}
+
+// failures returns the evidence of what is wrong with a machine now, what happens next, and its warnings.
+func failures(m *provisionrv1.Machine) (steps []*step) {
+	f := m.GetStatus().GetFailure()
+	for _, line := range f.GetEvidence() {
+		steps = append(steps, &step{Stage: "failure", Text: line, Time: f.GetSince()})
+	}
+	if f.GetNext() != "" {
+		steps = append(steps, &step{Stage: "failure", Text: "next: " + f.GetNext()})
+	}
+	for _, w := range m.GetStatus().GetWarnings() {
+		steps = append(steps, &step{Stage: "warning", Text: poolview.Line(w), Time: w.GetSince(), Warning: true})
 	}
 	return steps
 }

@@ -139,6 +139,15 @@ func TestOperatorWorkflowGainsNothingFromAnAdminStarter(t *testing.T) {
 	})
 }
 
+func TestApplyFailsWhenItIsRolledBack(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		const crashing = "kind: Pool\nmetadata: {name: web}\nspec: {size: 2, provider: sim, rollout: {onFailure: undo}, " +
+			`os: {distribution: debian, release: "12"}, files: [{path: /etc/x, content: x}, {path: /etc/z, content: z}]}`
+		w.launch(fmt.Sprintf(`{name: a, apply: %q}`, crashing))
+		w.reaches(runstate.Failed, "generation 2 of pool web was rolled back to generation 1")
+	})
+}
+
 func TestHistoryDropsTheRunThatEndedFirst(t *testing.T) {
 	inWorld(t, 0, func(w *world) {
 		w.launch(`{name: a, wait: {for: 1m}}`)

@@ -50,7 +50,7 @@ func inWorld(t *testing.T, size uint32, test func(w *world)) {
 	}
 	w := &world{t: t, cloud: cloud.Cloud(), aroundCommit: func(commit func() error) error { return commit() }}
 	reconciletest.Run(t, reconciletest.Config{
-		Providers: map[string]provider.Provider{"sim": cloud}, Tick: time.Second,
+		Providers: map[string]provider.Provider{"sim": cloud}, Tick: time.Second, Crashes: map[int]time.Duration{2: time.Second},
 		Instances: func() (all []reconciletest.Instance) {
 			for _, i := range w.cloud.Instances() {
 				all = append(all, reconciletest.Instance{MachineID: i.MachineID, ProviderID: i.ProviderID, Running: i.State == provider.Running})

@@ -222,7 +222,8 @@ type Download struct {
 	Owner string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The group name. Default: root.
 	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	// Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the whole directory.
+	// Unpack the archive (tar, tar.gz, tar.xz, tar.zst or zip) into path. A new archive replaces the files of the old one, and
+	// leaves files that others have added.
 	Extract bool `protobuf:"varint,7,opt,name=extract,proto3" json:"extract,omitempty"`
 	// How many leading path components to strip when unpacking.
 	Strip         uint32 `protobuf:"varint,8,opt,name=strip,proto3" json:"strip,omitempty"`

@@ -4363,7 +4363,7 @@ func (x *MachineExplanation) GetVersion() *Version {
 // ExplanationStep is one thing that happened to a machine.
 type ExplanationStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of request, launch, boot, change, task, event or proof.
+	// One of request, launch, boot, change, task, event, proof, failure or warning.
 	Stage string `protobuf:"bytes,1,opt,name=stage,proto3" json:"stage,omitempty"`
 	Text  string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Unset if the time is unknown.
