@@ -4,19 +4,39 @@ import (
 	"cmp"
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // Headline is the one line that people see first, such as `web-1: service/nginx.service: unknown directive "lisen"`. The slot may
 // be empty.
 func Headline(slot string, f *provisionrv1.Failure) string {
-	line := f.GetCause()
-	for _, prefix := range []string{f.GetSubject(), slot} {
+	line, subject := f.GetCause(), f.GetSubject()
+	if f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
+		subject = "" // The cause names the agent.
+	}
+	for _, prefix := range []string{subject, slot} {
 		if prefix != "" {
 			line = prefix + ": " + line
 		}
 	}
 	return line
+}
+
+// Past returns a failure that a rollback has dealt with, without what was to happen next. It returns nil for nil.
+func Past(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
+	if f == nil {
+		return nil
+	}
+	f = proto.CloneOf(f)
+	f.Next = ""
+	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
+}
+
+// Alike reports whether two failures are of one kind and about one thing, so that a screen needs the details of only one.
+func Alike(a, b *provisionrv1.Failure) bool {
+	return a != nil && b != nil && a.GetKind() == b.GetKind() && a.GetSubject() == b.GetSubject()
 }
 
 // Name is a machine's slot, or the ID of a machine that has none.

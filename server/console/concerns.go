@@ -118,7 +118,7 @@ func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, 
 // showing selects the concerns that show a failure, so that a page need not repeat it.
 func showing(f *provisionrv1.SlotFailure) func(concern) bool {
 	return func(c concern) bool {
-		return f != nil && c.Failure.GetSlot() == f.GetSlot() && c.Failure.GetFailure().GetKind() == f.GetFailure().GetKind()
+		return c.Failure.GetSlot() == f.GetSlot() && findings.Alike(c.Failure.GetFailure(), f.GetFailure())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -66,7 +67,9 @@ func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p 
 	events, errEvents := r.listEvents(ctx, m.GetSpec().GetPool(), nameOf(m))
 	tasks, errTasks := r.tasksOf(ctx, m)
 	p.view, p.Command = "machine", command("why", m.GetSpec().GetSlot())
-	p.Data = machineView{Machine: m, Why: why, Failures: filter(proofs, evidence.failed), Boot: bootTimeline(events, time.Now()), Tasks: tasks}
+	leadsThePage := func(o observation) bool { return findings.Alike(o.GetFailure(), m.GetStatus().GetFailure()) }
+	failures := filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, leadsThePage) })
+	p.Data = machineView{Machine: m, Why: why, Failures: failures, Boot: bootTimeline(events, time.Now()), Tasks: tasks}
 	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
 }
 

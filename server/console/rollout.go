@@ -52,7 +52,8 @@ func (r *request) endingOf(ctx context.Context, pool string, generation uint64) 
 		return nil, nil
 	}
 	if outcome := status.GetOutcome(); findings.Ended(outcome) {
-		return &ending{findings.Ending(pool, outcome), outcome.GetFailure()}, nil
+		f := outcome.GetFailure()
+		return &ending{findings.Ending(pool, outcome), findings.Past(f.GetSlot(), f.GetFailure())}, nil
 	}
 	return nil, err
 }

@@ -90,16 +90,42 @@ func (w *poolWaiter) reached(ctx context.Context, g *goal, now scene) (bool, err
 		return false, err
 	}
 	surplus := g.settled && p.GetStatus().GetMachines() > p.GetSpec().GetSize()
-	return p.GetStatus().GetState() == "ready" && !surplus && generationProven(p, now), nil
+	if p.GetStatus().GetState() != "ready" || surplus || !generationProven(p, now) {
+		return false, nil
+	}
+	doubted, err := inDoubt(ctx, w.client, g.pool)
+	if len(doubted) > 0 {
+		w.display.note("waiting for the agent of " + foldSlots(doubted))
+	}
+	return err == nil && len(doubted) == 0, err
+}
+
+// inDoubt names the machines of a pool whose phase is still ready although their agents are gone. Each either returns or becomes
+// unreachable soon, and no wait may succeed before.
+func inDoubt(ctx context.Context, c *client, pool string) ([]string, error) {
+	list, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool})
+	silent := map[string]bool{}
+	for _, p := range list.GetProofs() {
+		if p.GetMissing() != nil {
+			silent[p.GetObserver()] = true
+		}
+	}
+	var names []string
+	for _, m := range sortedMachines(list.GetMachines()) {
+		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && silent[m.GetMetadata().GetName()] {
+			names = append(names, findings.Name(m))
+		}
+	}
+	return names, err
 }
 
 // followRollback reports that a goal was rolled back, and turns it to the generation that does so.
 func (w *poolWaiter) followRollback(g *goal, outcome *provisionrv1.GenerationOutcome) {
-	ending := findings.Ending(g.pool, outcome)
+	ending, f := findings.Ending(g.pool, outcome), outcome.GetFailure()
 	w.display.clear()
-	writeFailures(w.streams.Err, outcome.GetFailure())
+	writeFailures(w.streams.Err, findings.Past(f.GetSlot(), f.GetFailure()))
 	fmt.Fprintf(w.streams.Err, "%s; waiting for the rollback\n", ending)
-	if f := outcome.GetFailure(); f != nil {
+	if f != nil {
 		// The rollback's progress scrolls the failure away.
 		ending += ": " + clean(findings.Headline(f.GetSlot(), f.GetFailure()))
 	}

@@ -133,15 +133,19 @@ func describePool(ctx context.Context, c *client, w io.Writer, name string) erro
 			return err
 		}
 	}
-	d.proofs(matrix{findings.NewSheet(p, proofs)})
+	var shown []*provisionrv1.Failure
+	for _, f := range p.GetStatus().GetFailures() {
+		shown = append(shown, f.GetFailure())
+	}
+	d.proofs(matrix{findings.NewSheet(p, proofs)}, shown...)
 	return d.events(events.Events)
 }
 
 // proofs prints the results that are not proven, and the totals.
-func (d details) proofs(m matrix) {
+func (d details) proofs(m matrix, shown ...*provisionrv1.Failure) {
 	if len(m.Assumptions) > 0 {
 		d.title("Proofs")
-		m.writeResults(d.w)
+		m.writeResults(d.w, shown...)
 		m.writeTotals(d.w)
 	}
 }
@@ -169,7 +173,7 @@ func describeMachine(ctx context.Context, c *client, w io.Writer, name string) e
 	if !findings.Leaves(m) {
 		own := matrix{findings.NewSheet(pool, proofs)}
 		own.Machines = []*provisionrv1.Machine{m}
-		d.proofs(own)
+		d.proofs(own, m.GetStatus().GetFailure())
 	}
 	return d.events(events.Events)
 }

@@ -39,7 +39,6 @@ type lineDisplay struct {
 func (d *lineDisplay) pollTimeout() time.Duration { return 3 * time.Second }
 
 func (d *lineDisplay) update(now scene) {
-	d.noted = ""
 	for _, m := range now.machines {
 		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), ownMessage(m)
 		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && d.messages[id] != message
@@ -52,7 +51,7 @@ func (d *lineDisplay) update(now scene) {
 			}
 			d.messages[id] = message
 		}
-		d.phases[id] = phase
+		d.phases[id], d.noted = phase, ""
 		line := fmt.Sprintf("%s %s", findings.Name(m), enumText(phase))
 		if message != "" {
 			line += ": " + clean(message)

@@ -24,7 +24,7 @@ func illStatus(index uint32) *provisionrv1.MachineStatus {
 	case 2:
 		return &provisionrv1.MachineStatus{
 			Phase: provisionrv1.Phase_PHASE_UNREACHABLE, StillServes: true,
-			Failure: &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_SILENT, Subject: "agent", Cause: "not connected"},
+			Failure: &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_SILENT, Subject: "agent", Cause: "the agent is silent"},
 		}
 	}
 	return &provisionrv1.MachineStatus{
@@ -36,11 +36,11 @@ func illStatus(index uint32) *provisionrv1.MachineStatus {
 	}
 }
 
-// sicken makes the proofs of the pool ill match its machines.
+// sicken makes the proofs of the pool ill match its machines. The pool mute has lost its agent a moment ago, and is still ready.
 func sicken(proofs []*provisionrv1.Proof) {
 	for _, p := range proofs {
 		switch {
-		case p.Observer == "m-ill-2":
+		case p.Observer == "m-ill-2", p.Observer == "m-mute-1":
 			p.State, p.Missing = 0, &provisionrv1.MissingProof{Reason: "the agent of ill-2 is not connected", Observed: hoursAgo(), Last: p.State}
 		case p.Machine == "m-ill-1" && p.Assumption == "os":
 			p.State, p.Failure = provisionrv1.ProofState_PROOF_STATE_FAILED, typo("ill-1").Failure

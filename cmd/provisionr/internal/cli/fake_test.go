@@ -329,7 +329,7 @@ func (f *fake) proofs(pool string, fail bool) *provisionrv1.ListProofsResponse {
 		}
 		out.Proofs = append(out.Proofs, firewall)
 	}
-	if pool == "ill" {
+	if pool == "ill" || pool == "mute" {
 		sicken(out.Proofs)
 	}
 	return out

@@ -117,7 +117,7 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
 	}
 	if undo := r.GetUndo(); undo.GetFailure() != nil {
 		d.title("Why it was rolled back")
-		writeFailure(w, undo.GetSlot(), undo.GetFailure())
+		writeFailure(w, undo.GetSlot(), findings.Past(undo.GetSlot(), undo.GetFailure()).GetFailure())
 	}
 	if len(r.GetRemedies()) > 0 {
 		d.title("What you can do")

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/findings"
@@ -37,8 +39,8 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 	return totals[findings.Failed] > 0
 }
 
-// writeResults explains the results that are not proven.
-func (m matrix) writeResults(w io.Writer) {
+// writeResults explains the results that are not proven. Failures like one that is already shown get a single line.
+func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
 	var reasons []string
 	slots := map[string][]string{}
 	for _, a := range m.Assumptions {
@@ -46,7 +48,11 @@ func (m matrix) writeResults(w io.Writer) {
 			for _, p := range m.Proofs(machine, a) {
 				switch m.ResultOf(p) {
 				case findings.Failed:
-					m.writeFailed(w, p)
+					repeated := slices.ContainsFunc(shown, func(f *provisionrv1.Failure) bool { return findings.Alike(f, p.GetFailure()) })
+					m.writeFailed(w, p, repeated)
+					if !repeated && p.GetFailure() != nil {
+						shown = append(shown, p.GetFailure())
+					}
 				case findings.Unprovable:
 					reason := a + ": " + clean(p.GetFound())
 					if slots[reason] == nil {
@@ -81,17 +87,21 @@ func gapText(gap findings.Gap) string {
 	return clean(what + ": " + gap.Reason)
 }
 
-func (m matrix) writeFailed(w io.Writer, p *provisionrv1.Proof) {
-	slot := m.Name(p.GetMachine())
-	if f := p.GetFailure(); f != nil {
-		fmt.Fprint(w, red.paint("FAIL ", colours(w)))
-		writeFailure(w, slot+" "+p.GetAssumption(), f)
+func (m matrix) writeFailed(w io.Writer, p *provisionrv1.Proof, repeated bool) {
+	title := "FAIL " + m.Name(p.GetMachine()) + " " + p.GetAssumption()
+	if repeated {
+		writeFailure(w, title, &provisionrv1.Failure{Subject: p.GetFailure().GetSubject(), Cause: p.GetFailure().GetCause()})
+		return
+	}
+	if f := proto.CloneOf(p.GetFailure()); f != nil {
+		f.Since = cmp.Or(f.GetSince(), p.GetAt())
+		writeFailure(w, title, f)
 		if f.GetCommand() == "" {
 			writeDetail(w, "remedy", p.GetRemedy())
 		}
 		return
 	}
-	fmt.Fprintln(w, red.paint(clean("FAIL "+slot+" "+p.GetAssumption()), colours(w)))
+	fmt.Fprintln(w, red.paint(clean(title), colours(w)))
 	writeDetail(w, "expected", p.GetExpected())
 	writeDetail(w, "found", p.GetFound())
 	writeDetail(w, "by", m.Name(p.GetObserver()))

@@ -6,11 +6,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/query"
 )
 
@@ -58,9 +62,10 @@ timeout, or if a pool's change is halted, rolled back or superseded meanwhile.`,
 func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r resource, names []string) error {
 	v, fields := r.view(), f.condition
 	deleted, rollout := fields == "deleted" || fields == "delete", fields == "ready" && r.name == "pools"
+	readyMachines := fields == "ready" && r.name == "machines"
 	if deleted || rollout {
 		fields = ""
-	} else if fields == "ready" && r.name == "machines" {
+	} else if readyMachines {
 		// A machine keeps its phase for a while when it is interrupted, distrusted or deleted.
 		fields = "status.phase=ready,!status.failure,!status.turn,!status.reboot,!status.quarantined,!metadata.deleted"
 	}
@@ -72,7 +77,7 @@ func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r reso
 	defer cancel()
 	var subjects objectSet
 	pending := []string{"an answer from a server"}
-	err = watchObjects(bounded, c, r, f.selection, names, func(now objectSet) (bool, error) {
+	met := func(now objectSet) (bool, error) {
 		if subjects == nil || !deleted {
 			subjects = maps.Clone(now)
 		}
@@ -85,7 +90,20 @@ func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r reso
 			}
 		}
 		return len(pending) == 0, nil
-	})
+	}
+	for {
+		if err = watchObjects(bounded, c, r, f.selection, names, met); err != nil || !readyMachines {
+			break
+		}
+		// A connection is not part of a machine's record, so the watch cannot tell.
+		if pending, err = doubtedAmong(bounded, c, subjects); err != nil || len(pending) == 0 {
+			break
+		}
+		pause(bounded, time.Second)
+		if err = bounded.Err(); err != nil {
+			break
+		}
+	}
 	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
 		slices.SortFunc(pending, compareSlots)
 		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, short(strings.Join(pending, ", "), 200)).
@@ -99,6 +117,24 @@ func runWait(ctx context.Context, c *client, s Streams, f conditionFlags, r reso
 	}
 	fmt.Fprintf(s.Out, "%s: %s\n", counted(len(subjects), v.kind), f.condition)
 	return nil
+}
+
+// doubtedAmong names those of the machines that are [inDoubt].
+func doubtedAmong(ctx context.Context, c *client, machines objectSet) ([]string, error) {
+	slots := map[string][]string{}
+	for _, object := range machines {
+		m := object.(*provisionrv1.Machine)
+		slots[m.GetSpec().GetPool()] = append(slots[m.GetSpec().GetPool()], findings.Name(m))
+	}
+	var all []string
+	for pool, wanted := range slots {
+		doubted, err := inDoubt(ctx, c, pool)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(doubted, func(name string) bool { return !slices.Contains(wanted, name) })...)
+	}
+	return all, nil
 }
 
 // absent describes the objects that must still appear: those that are named, or else at least one.
