@@ -22,7 +22,7 @@ type diagnosis struct {
 }
 
 // diagnose returns what is wrong with a machine whose agent is connected. objection is that of its proofs, or nil.
-func (p *planner) diagnose(m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
+func (p *planner) diagnose(b *budget, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
 	d := diagnosis{warnings: p.warnings(m)}
 	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
 	f := poolview.Root(step, objection)
@@ -33,8 +33,9 @@ func (p *planner) diagnose(m *provisionrv1.Machine, objection *provisionrv1.Fail
 	d.failure.Since, d.failure.Command = p.since(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
 	// A failed proof outlives the report of the generation that corrects it, until the proofs have been repeated.
 	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
-	if f == step || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash() {
-		d.failure.Generation = agent.GetPoolGeneration()
+	current := f == step || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
+	if wanted := state.Wanted(b.pool, m); current && applied(m, wanted, p.DesiredHash) {
+		d.failure.Generation = wanted
 	}
 	return d
 }

@@ -204,7 +204,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		if v != refuted || !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
 			objection = nil
 		}
-		d = p.diagnose(m, objection)
+		d = p.diagnose(b, m, objection)
 		// The cause may be outside the machine, such as a time server. Show it as the reason.
 		if objection != nil && status.GetReason() != poolview.Line(d.failure) && !p.passed(status.GetDeadline()) {
 			p.moveFor(m, converging, d, status.GetDeadline().AsTime())
@@ -297,7 +297,7 @@ func (p *planner) behind(b *budget, m *provisionrv1.Machine) bool {
 
 // markReady plans to mark a machine ready, and records its target generation as proven if it has converged to it.
 func (p *planner) markReady(b *budget, m *provisionrv1.Machine, reason string) {
-	set := p.diagnose(m, nil).in(setPhase(m, ready, reason, time.Time{}))
+	set := p.diagnose(b, m, nil).in(setPhase(m, ready, reason, time.Time{}))
 	if v, _ := p.judge(b.poolFor(p, m), m); v == proven && p.provesGeneration(b, m) {
 		set.ProvenGeneration = state.Wanted(b.pool, m)
 	}
@@ -321,29 +321,33 @@ func (p *planner) planServing(b *budget, m *provisionrv1.Machine) {
 	}
 	switch phase := m.GetStatus().GetPhase(); {
 	case phase == ready && v == refuted:
-		p.moveFor(m, degraded, p.diagnose(m, objection), time.Time{})
+		p.moveFor(m, degraded, p.diagnose(b, m, objection), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(b, m, "every assumption is proven again")
 	case phase == ready && v == proven && p.provesGeneration(b, m):
 		p.markReady(b, m, allProven)
 	case phase == degraded:
-		if v != refuted {
-			objection = recovering()
+		if v == proven || v == waiting {
+			objection = recovering(m, objection)
 		}
-		p.show(m, p.diagnose(m, objection))
+		// Nothing new is known of it while its agent is away.
+		if p.Presence[m.GetMetadata().GetName()].Connected || m.GetStatus().GetFailure() == nil {
+			p.show(m, p.diagnose(b, m, objection))
+		}
 		b.queueIfOutdated(p, m)
 	case v == unmet && p.settled(m):
-		p.show(m, p.diagnose(m, objection))
+		p.show(m, p.diagnose(b, m, objection))
 	default:
-		p.show(m, p.diagnose(m, nil))
+		p.show(m, p.diagnose(b, m, nil))
 	}
 }
 
-// recovering returns the objection to a degraded machine of which no proof fails any more.
-func recovering() *provisionrv1.Failure {
+// recovering returns the objection to a degraded machine of which no proof fails any more. lacks is the proof that it waits for, or nil.
+func recovering(m *provisionrv1.Machine, lacks *provisionrv1.Failure) *provisionrv1.Failure {
 	return &provisionrv1.Failure{
-		Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Cause: "no proof fails any more, but it has yet to be proven again",
-		Next: "it is ready once its agent has converged and repeated its proofs",
+		Kind:  provisionrv1.FailureKind_FAILURE_KIND_STARTING,
+		Cause: cmp.Or(lacks.GetCause(), m.GetStatus().GetAgent().GetMessage(), "no proof fails any more, but it has yet to be proven again"),
+		Next:  "it is ready once its agent has converged and all proofs hold",
 	}
 }
 
@@ -363,7 +367,7 @@ func (p *planner) planUnreachable(b *budget, m *provisionrv1.Machine) {
 	}
 	switch v, objection := p.judge(b.poolFor(p, m), m); {
 	case v == refuted:
-		p.moveFor(m, degraded, p.diagnose(m, objection), time.Time{})
+		p.moveFor(m, degraded, p.diagnose(b, m, objection), time.Time{})
 	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
 		p.markReady(b, m, "the agent is back")
 	default:

@@ -44,7 +44,7 @@ type MachineMemory struct {
 	BehindSince time.Time
 	// RestartedFor is the newest generation for which the machine has had a turn or started a service.
 	RestartedFor uint64
-	// SteadySince is since when it has had its target generation with every service up.
+	// SteadySince is since when it has had its target generation with every service up, until that generation is proven on it.
 	SteadySince time.Time
 	// Knocking is what its ports answered at Knocked, if its agent is silent.
 	Knocking *Knocking
@@ -103,7 +103,7 @@ func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 			} else if known.BehindSince.IsZero() {
 				known.BehindSince = now
 			}
-			known.trackServices(pool, m, now)
+			t.trackServices(s, pool, m, now)
 			known.MayInterrupt = t.mayInterrupt(s, m, known.MayInterrupt || t.observed.IsZero())
 			if status.GetReboot() == nil {
 				known.RebootAsked = time.Time{}
@@ -113,23 +113,30 @@ func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 }
 
 // trackServices updates what the watch of a first wave depends on.
-func (known *MachineMemory) trackServices(pool *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) {
-	status, agent, wanted := m.GetStatus(), m.GetStatus().GetAgent(), state.Wanted(pool, m)
-	applied := agent.GetPoolGeneration() == wanted
-	restarts := status.GetTurn() != nil && status.GetProvenGeneration() != wanted || applied && agent.GetStartedServices()
+func (t *term) trackServices(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) {
+	id, status, agent, wanted := m.GetMetadata().GetName(), m.GetStatus(), m.GetStatus().GetAgent(), state.Wanted(pool, m)
+	known := t.Machine(id)
+	if status.GetPhase() != unreachable {
+		known.Knocking, known.Knocked = nil, time.Time{}
+	}
+	restarts := status.GetTurn() != nil && status.GetProvenGeneration() != wanted || agent.GetPoolGeneration() == wanted && agent.GetStartedServices()
 	if restarts && state.Served(m) && m.GetSpec().GetPoolGeneration() != wanted {
 		known.RestartedFor = wanted
 	}
+	watched := known.RestartedFor > status.GetProvenGeneration() && applied(m, wanted, func(id string) string { return t.DesiredHash(s, id) })
 	// An agent withdraws its proven hash when a service starts or crashes. A change of membership only moves it on.
-	switch up := status.GetPhase() == ready && applied && agent.GetProvenHash() != "" && !agent.GetFailed(); {
+	switch up := watched && status.GetPhase() == ready && agent.GetProvenHash() != "" && !agent.GetFailed(); {
 	case !up:
 		known.SteadySince = time.Time{}
 	case known.SteadySince.IsZero() && agent.GetConverged() && agent.GetProvenHash() == agent.GetDesiredHash():
 		known.SteadySince = now
 	}
-	if status.GetPhase() != unreachable {
-		known.Knocking, known.Knocked = nil, time.Time{}
-	}
+}
+
+// applied reports whether a machine's agent has run a generation. It reports nothing for one that leaves its desired state as it is.
+func applied(m *provisionrv1.Machine, generation uint64, desiredHash func(machineID string) string) bool {
+	agent := m.GetStatus().GetAgent()
+	return agent.GetPoolGeneration() == generation || agent.GetDesiredHash() == desiredHash(m.GetMetadata().GetName())
 }
 
 // mayInterrupt returns the next value of [MachineMemory.MayInterrupt].

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -89,6 +90,21 @@ func TestCrashLoopStopsTheRollout(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestWatchOutlivesAChangeThatNoMachineSees: agents report nothing for a generation that leaves their desired state as it is.
+func TestWatchOutlivesAChangeThatNoMachineSees(t *testing.T) {
+	policy := &provisionrv1.RolloutPolicy{}
+	withPool(t, reconciletest.Config{}, 2, func(s *provisionrv1.PoolSpec) { s.Rollout = proto.CloneOf(policy) },
+		func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+			apply(2)
+			w.Until("it watches the first machine", func(s *state.Snapshot) bool { return s.Pool("web").GetRollout().GetWait() != nil })
+			policy.OnFailure = "undo"
+			apply(2)
+			if got, _ := decided(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+				t.Errorf("got %q, want it proven", got.GetMessage())
+			}
+		})
 }
 
 func TestSlowStartHasUntilTheDeadline(t *testing.T) {
