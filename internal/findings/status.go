@@ -12,16 +12,21 @@ import (
 // Headline is the one line that people see first, such as `web-1: service/nginx.service: unknown directive "lisen"`. The slot may
 // be empty.
 func Headline(slot string, f *provisionrv1.Failure) string {
-	line, subject := f.GetCause(), f.GetSubject()
-	if f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
-		subject = "" // The cause names the agent.
+	if slot == "" {
+		return Line(f)
 	}
-	for _, prefix := range []string{subject, slot} {
-		if prefix != "" {
-			line = prefix + ": " + line
-		}
+	return slot + ": " + Line(f)
+}
+
+// Line describes a failure in one line, or returns "" for nil. The servers store it in reasons and events.
+func Line(f *provisionrv1.Failure) string {
+	switch kind := f.GetKind(); {
+	case kind == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
+		return "waiting: " + f.GetCause()
+	case f.GetSubject() == "", kind == provisionrv1.FailureKind_FAILURE_KIND_SILENT, kind == provisionrv1.FailureKind_FAILURE_KIND_BOOT:
+		return f.GetCause()
 	}
-	return line
+	return f.GetSubject() + ": " + f.GetCause()
 }
 
 // Past returns a failure that a rollback has dealt with, without what was to happen next. It returns nil for nil.

@@ -75,13 +75,7 @@ func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProo
 	if err != nil {
 		return nil, err
 	}
-	connected, complete := s.Agents.Connected()
-	return proofs(snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
-		if complete && !connected[observer.GetMetadata().GetName()] {
-			return poolview.NotConnected(observer)
-		}
-		return ""
-	})
+	return proofs(snapshot, req.Pool, poolview.WithoutSession(s.Agents.Connected()))
 }
 
 // proofs returns the proofs about a pool's machines. For absent, see [poolview.Proofs].

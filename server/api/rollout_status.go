@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
@@ -69,7 +70,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		Machine: slot.Name, Id: m.GetMetadata().GetName(), Wanted: slot.Wanted, Proven: s.GetProvenGeneration(), Since: s.GetSince(),
 		Failure: slot.Failure, Deadline: slot.Turn.GetDeadline(),
 	}
-	said := cmp.Or(poolview.Line(slot.Failure), s.GetAgent().GetMessage())
+	said := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
 	interrupts, starting := interruption(snapshot, p, m, now), stillStarting(p, slot, now)
 	switch {
 	case slot.Down && starting == nil:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 )
@@ -52,7 +53,7 @@ func (w *planner) haltOnFailure() bool {
 		case s.Proven != w.Generation:
 			why = w.failsToProve(s)
 		case othersToCome && w.failsSoonAfter(s):
-			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, poolview.Line(s.Failure))
+			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}
 		if why == "" {
 			continue
@@ -70,14 +71,14 @@ func (w *planner) haltOnFailure() bool {
 // failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
 func (w *planner) failsToProve(s Slot) string {
 	if w.blamesGeneration(s) && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
-		return fmt.Sprintf("%s fails with it: %s", s.Name, poolview.Line(s.Failure))
+		return fmt.Sprintf("%s fails with it: %s", s.Name, findings.Line(s.Failure))
 	}
 	if !w.overdue(s) {
 		return ""
 	}
 	why := fmt.Sprintf("%s was not proven within %s", s.Name, Deadline(w.Policy))
 	if s.Failure != nil {
-		why += ": " + poolview.Line(s.Failure)
+		why += ": " + findings.Line(s.Failure)
 	}
 	return why
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 )
@@ -271,7 +272,7 @@ func (w *planner) explainBudget() {
 		if !s.OutOfService() || s.Turn != nil || s.away() {
 			continue
 		}
-		why := cmp.Or(poolview.Line(s.Failure), "it is coming up")
+		why := cmp.Or(findings.Line(s.Failure), "it is coming up")
 		wait := w.waits(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
 		if s.Down && w.due(s.Failure.GetSince().AsTime().Add(warnAfter)) {
 			w.Held = wait.GetMessage()

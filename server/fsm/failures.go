@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -41,7 +41,7 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 		s.Warnings = append(s.Warnings, w)
 		known := slices.ContainsFunc(before, func(b *provisionrv1.Failure) bool { return b.GetSubject() == w.GetSubject() })
 		if w.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_DISK && !known {
-			a.failureEvent("DiskLow", m.GetSpec().GetSlot()+": "+poolview.Line(w), true, m, w)
+			a.failureEvent("DiskLow", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
 		}
 	}
 }

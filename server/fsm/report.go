@@ -7,10 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
-	"github.com/provisionr/provisionr/server/poolview"
 )
 
 // Limits on one report and on stored report data; the excess is dropped.
@@ -150,7 +150,7 @@ func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv
 	slot := m.GetSpec().GetSlot()
 	switch {
 	case failed(after) && !failed(before):
-		what := cmp.Or(poolview.Line(after.GetFailure()), fmt.Sprintf("expected %s, found %s", after.GetExpected(), after.GetFound()))
+		what := cmp.Or(findings.Line(after.GetFailure()), fmt.Sprintf("expected %s, found %s", after.GetExpected(), after.GetFound()))
 		a.failureEvent("ProofFailed", fmt.Sprintf("%s does not hold on %s: %s", after.GetAssumption(), slot, what), true, m, after.GetFailure())
 	case after.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED && failed(before):
 		a.event("ProofRecovered", fmt.Sprintf("%s holds again on %s", after.GetAssumption(), slot), false, "", m)

@@ -20,13 +20,7 @@ func (m *Metrics) collectPools(out samples) {
 		return
 	}
 	snapshot := m.config.State()
-	connected, complete := m.config.Connected()
-	absent := func(observer *provisionrv1.Machine) string {
-		if complete && !connected[observer.GetMetadata().GetName()] {
-			return poolview.NotConnected(observer)
-		}
-		return ""
-	}
+	absent := poolview.WithoutSession(m.config.Connected())
 	for pool := range snapshot.Pools() {
 		if pool.GetMetadata().GetDeleted() == nil {
 			sheet := sheetOf(snapshot, pool, absent)

@@ -46,20 +46,6 @@ func Root(a, b *provisionrv1.Failure) *provisionrv1.Failure {
 	return a
 }
 
-// Line describes a failure in one line, or returns "" for nil.
-func Line(f *provisionrv1.Failure) string {
-	switch f.GetKind() {
-	case provisionrv1.FailureKind_FAILURE_KIND_SILENT, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
-		return f.GetCause()
-	case provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
-		return "waiting: " + f.GetCause()
-	}
-	if f.GetSubject() == "" {
-		return f.GetCause()
-	}
-	return f.GetSubject() + ": " + f.GetCause()
-}
-
 // A file system is low below a tenth of its space or inodes. A tenth of a large disk is plenty, hence lowBytes.
 const (
 	lowShare = 10

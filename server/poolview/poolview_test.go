@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
@@ -196,7 +197,7 @@ func TestProofsOfASilentObserverAreMissing(t *testing.T) {
 			Missing: &provisionrv1.MissingProof{Reason: "the agent of web-1 is not connected", Observed: reported, Last: proven}},
 		"m-2": byLivePeer,
 	} {
-		got := poolview.Proofs(s.Read(), id, func(*provisionrv1.Machine) string { return "" })
+		got := poolview.Proofs(s.Read(), id, poolview.WithoutSession(nil, false))
 		if diff := cmp.Diff([]*provisionrv1.Proof{want}, got, protocmp.Transform()); diff != "" {
 			t.Errorf("%s: %s", id, diff)
 		}
@@ -210,7 +211,7 @@ func TestDiskWarning(t *testing.T) {
 		"/data: running out of inodes: 9 of 100 are left":      {SizeBytes: 1 << 30, AvailableBytes: 1 << 30, Inodes: 100, AvailableInodes: 9},
 	} {
 		d.Path = "/data"
-		if got := poolview.Line(poolview.DiskWarning("web-1", d)); got != want {
+		if got := findings.Line(poolview.DiskWarning("web-1", d)); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

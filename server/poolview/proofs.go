@@ -64,6 +64,16 @@ func Proofs(s *state.Snapshot, machineID string, absent func(observer *provision
 	return slices.DeleteFunc(all, func(p *provisionrv1.Proof) bool { return p.GetMissing() != nil && current[p.GetAssumption()] })
 }
 
+// WithoutSession returns the absent of [Proofs] for the agents that are connected. While that list is not complete, none is absent.
+func WithoutSession(connected map[string]bool, complete bool) func(*provisionrv1.Machine) string {
+	return func(observer *provisionrv1.Machine) string {
+		if complete && !connected[observer.GetMetadata().GetName()] {
+			return NotConnected(observer)
+		}
+		return ""
+	}
+}
+
 // NotConnected is the reason why the proofs of a machine without a session are missing.
 func NotConnected(m *provisionrv1.Machine) string {
 	return "the agent of " + m.GetSpec().GetSlot() + " is not connected"

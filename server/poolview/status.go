@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -96,7 +97,7 @@ func (v *Pool) census() census {
 		c.machines++
 		c.heirs += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
 		if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED {
-			c.delay = cmp.Or(c.delay, slot+" is "+Line(f))
+			c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))
 		}
 		c.delay = cmp.Or(c.delay, s.DrainHint(m))
 	}
@@ -141,7 +142,7 @@ func (c census) remark(p *provisionrv1.Pool) string {
 		return join(fmt.Sprintf("machines prepared to take over: %d", c.heirs), c.delay)
 	}
 	if all := slices.Concat(c.failures, c.warnings); c.delay == "" && len(all) > 0 {
-		return all[0].GetSlot() + ": " + Line(all[0].GetFailure())
+		return findings.Headline(all[0].GetSlot(), all[0].GetFailure())
 	}
 	return c.delay
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/poolview"
@@ -108,7 +109,7 @@ func (d diagnosis) in(set *raftlogv1.SetPhase) *raftlogv1.SetPhase {
 
 // moveFor plans a change of phase whose reason is a failure.
 func (p *planner) moveFor(m *provisionrv1.Machine, to provisionrv1.Phase, d diagnosis, deadline time.Time) {
-	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: d.in(setPhase(m, to, poolview.Line(d.failure), deadline))})
+	p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: d.in(setPhase(m, to, findings.Line(d.failure), deadline))})
 }
 
 // show keeps a machine in its phase, and plans to store a diagnosis if it is news. The rollout reads it in this same plan.
@@ -120,7 +121,7 @@ func (p *planner) show(m *provisionrv1.Machine, d diagnosis) {
 	}
 	set := d.in(stay(m))
 	if status.GetPhase() == degraded && d.failure != nil {
-		set.Reason = poolview.Line(d.failure)
+		set.Reason = findings.Line(d.failure)
 	}
 	p.add(Action{Op: Move, Machine: id, Phase: set})
 }
@@ -136,11 +137,11 @@ func stay(m *provisionrv1.Machine) *raftlogv1.SetPhase {
 // blocked returns a change that shows why a machine waits for something outside it, or nil if its status shows that already.
 func blocked(m *provisionrv1.Machine, why string, now time.Time, storesFailures bool) *raftlogv1.SetPhase {
 	f := obstacle(m, why, now)
-	if m.GetStatus().GetReason() == poolview.Line(f) && (!storesFailures || m.GetStatus().GetFailure() != nil) {
+	if m.GetStatus().GetReason() == findings.Line(f) && (!storesFailures || m.GetStatus().GetFailure() != nil) {
 		return nil
 	}
 	set := stay(m)
-	set.Reason, set.Failure = poolview.Line(f), f
+	set.Reason, set.Failure = findings.Line(f), f
 	return set
 }
 

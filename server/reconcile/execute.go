@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -176,7 +176,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	set := setPhase(m, booting, "the instance was created", deadline.AsTime())
 	if c.capabilities.Adopted {
 		set.Failure = obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
-		set.Reason, set.Deadline, set.Failure.Next = poolview.Line(set.Failure), nil, "nothing until a machine is adopted"
+		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
 	}
 	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
 	switch address := instance.Address.Unmap(); {

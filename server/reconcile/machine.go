@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
@@ -206,7 +207,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		}
 		d = p.diagnose(b, m, objection)
 		// The cause may be outside the machine, such as a time server. Show it as the reason.
-		if objection != nil && status.GetReason() != poolview.Line(d.failure) && !p.passed(status.GetDeadline()) {
+		if objection != nil && status.GetReason() != findings.Line(d.failure) && !p.passed(status.GetDeadline()) {
 			p.moveFor(m, converging, d, status.GetDeadline().AsTime())
 			return
 		}
@@ -258,7 +259,7 @@ func (p *planner) missedDeadline(b *budget, m *provisionrv1.Machine) string {
 		return fmt.Sprintf("the agent has not connected in time; the last sign of life was %q", m.GetStatus().GetBootStage())
 	}
 	_, objection := p.judge(b.poolFor(p, m), m)
-	why := poolview.Line(objection)
+	why := findings.Line(objection)
 	if message := m.GetStatus().GetAgent().GetMessage(); message != "" && !m.GetStatus().GetAgent().GetConverged() {
 		why = message
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -325,7 +326,7 @@ func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisio
 		e.Reason, e.Warning = "ResourceFailed", true
 		e.Message = fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
 		if e.Failure = failureOf(c.GetFailure()); e.Failure != nil {
-			e.Message = poolview.Line(e.Failure)
+			e.Message = findings.Line(e.Failure)
 		} else {
 			e.Failure = state.FailureFromText(text.Head(c.GetResource(), maxText), text.Head(c.GetError(), maxText))
 		}

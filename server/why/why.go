@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
@@ -44,7 +45,7 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	case s.DrainHint(m) != "":
 		text += "; " + s.DrainHint(m)
 	case status.GetFailure() != nil:
-		if line := poolview.Line(status.GetFailure()); line != status.GetReason() {
+		if line := findings.Line(status.GetFailure()); line != status.GetReason() {
 			text += "; " + line
 		}
 		if status.GetStillServes() {
@@ -71,7 +72,7 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	var proven []string
 	failed := map[string]bool{}
 	missing := map[string]bool{}
-	for _, p := range poolview.Proofs(s, m.GetMetadata().GetName(), func(*provisionrv1.Machine) string { return "" }) {
+	for _, p := range poolview.Proofs(s, m.GetMetadata().GetName(), poolview.WithoutSession(nil, false)) {
 		if why := p.GetMissing(); why != nil {
 			if !missing[why.GetReason()] {
 				text := fmt.Sprintf("proofs are missing: %s, and last reported at %s", why.GetReason(), state.Moment(why.GetObserved().AsTime()))
@@ -114,7 +115,7 @@ func failures(m *provisionrv1.Machine) (steps []*step) {
 		steps = append(steps, &step{Stage: "failure", Text: "next: " + f.GetNext()})
 	}
 	for _, w := range m.GetStatus().GetWarnings() {
-		steps = append(steps, &step{Stage: "warning", Text: poolview.Line(w), Time: w.GetSince(), Warning: true})
+		steps = append(steps, &step{Stage: "warning", Text: findings.Line(w), Time: w.GetSince(), Warning: true})
 	}
 	return steps
 }
