@@ -296,3 +296,12 @@ func (d *dev) settings() map[string]string {
 	}
 	return values
 }
+
+// result prints a measurement beside its goal, which is an upper bound.
+func result(name string, value float64, unit string, goal float64) {
+	verdict := "ok"
+	if value > goal {
+		verdict = "short"
+	}
+	fmt.Printf("RESULT %s %.3f %s goal %g %s\n", name, value, unit, goal, verdict)
+}

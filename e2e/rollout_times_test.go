@@ -93,11 +93,3 @@ func median(all []float64) float64 {
 	slices.Sort(all)
 	return all[len(all)/2]
 }
-
-func result(name string, value float64, unit string, goal float64) {
-	verdict := "ok"
-	if value > goal {
-		verdict = "short"
-	}
-	fmt.Printf("RESULT %s %.3f %s goal %g %s\n", name, value, unit, goal, verdict)
-}
