@@ -84,7 +84,10 @@ func edited(h *host.Host, path, lang string) (conffile.File, error) {
 	if err != nil {
 		return conffile.File{}, err
 	}
-	_, others := split(now)
+	has, others := split(now)
+	if has == lang {
+		return conffile.Edited(h, path, now) // The order of the lines means nothing.
+	}
 	return conffile.Edited(h, path, []byte(lang+others))
 }
 

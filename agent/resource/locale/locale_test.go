@@ -169,6 +169,14 @@ func TestOtherSettingsStay(t *testing.T) {
 	}
 }
 
+func TestSettingBeforeLangIsNoDrift(t *testing.T) {
+	m := newMachine(t)
+	m.write("etc/default/locale", "LC_PAPER=C\nLANG=C.UTF-8\n")
+	if d, err := m.resource("debian", "C.UTF-8").Check(t.Context()); err != nil || !d.Empty() {
+		t.Errorf("got %q, %v, want no difference", d.Text, err)
+	}
+}
+
 func TestItsOwnComesBack(t *testing.T) {
 	for before, after := range map[string]string{"": "", "LANG=en_US.UTF-8\nLC_TIME=C\n": "LANG=en_US.UTF-8\nLC_TIME=C\nLC_PAPER=C\n"} {
 		m := newMachine(t)
