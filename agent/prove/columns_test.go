@@ -241,6 +241,9 @@ func TestAskedFaults(t *testing.T) {
 		{"name twice", func(_ *testing.T, _ *world, s *desired.State) {
 			s.Members["web"] = []*agentv1.Member{{Name: "web-1", Index: 1, Fqdn: "ZK-1.example.internal"}}
 		}, "hadoop.fqdn", no, "web-1 has it too"},
+		{"short name for programs", func(_ *testing.T, w *world, _ *desired.State) {
+			w.dns["programs 10.0.0.1"] = answer{data: []string{"zk-1", "zk-1.example.internal"}}
+		}, "hadoop.fqdn", no, "programs call it zk-1"},
 		{"public address", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.Address = "8.8.8.8" }, "hadoop.address", no, "not a private address"},
 		{"address not up", func(_ *testing.T, w *world, _ *desired.State) { w.links = w.links[:1] }, "hadoop.address", no, "no interface has it"},
 		{"two names", func(_ *testing.T, w *world, _ *desired.State) {

@@ -19,7 +19,7 @@ func (p *Prover) hadoop(s *desired.State) []proof {
 		return nil
 	}
 	return []proof{
-		{"hadoop.fqdn", func(context.Context) verdict { return uniqueName(s) }},
+		{"hadoop.fqdn", func(ctx context.Context) verdict { return p.uniqueName(ctx, s) }},
 		{"hadoop.address", func(ctx context.Context) verdict { return p.privateAddress(ctx, s) }},
 		{"hadoop.ptr", func(ctx context.Context) verdict { return p.onePointer(ctx, s) }},
 		{"hadoop.getent", func(ctx context.Context) verdict { return p.agreement(ctx, s) }},
@@ -28,8 +28,9 @@ func (p *Prover) hadoop(s *desired.State) []proof {
 	}
 }
 
-// uniqueName proves that the machine's name is fully qualified and that no other member in its desired state has it.
-func uniqueName(s *desired.State) verdict {
+// uniqueName proves that the machine's name is fully qualified, also as programs see it, and that no other member in its desired state
+// has it.
+func (p *Prover) uniqueName(ctx context.Context, s *desired.State) verdict {
 	fqdn := s.Machine.GetFqdn()
 	expected := cmp.Or(fqdn, "a name") + " is dotted and unique"
 	if !strings.Contains(strings.Trim(fqdn, "."), ".") {
@@ -41,6 +42,10 @@ func uniqueName(s *desired.State) verdict {
 				return failed(expected, "machine "+m.Name+" has it too", "rename one of the pools")
 			}
 		}
+	}
+	// hadoop.getent reports a lookup that fails.
+	if names, _ := p.reversed(ctx, s.Machine.GetAddress()); len(names) > 0 && !strings.Contains(strings.Trim(names[0], "."), ".") {
+		return failed(expected, "programs call it "+names[0], checkResolver)
 	}
 	return proven(expected, expected)
 }

@@ -32,13 +32,18 @@ const (
 func (p *Prover) javaName(ctx context.Context, s *desired.State, h *installation) verdict {
 	m := s.Machine
 	expected := "Java calls this machine " + m.GetFqdn()
-	local, err := p.getent(ctx, "ahosts", []string{m.GetName()})
+	kernelName, err := p.host.ReadFile("/proc/sys/kernel/hostname")
+	if err != nil {
+		return unprovable(expected, firstLine(err.Error()), "see whether /proc is mounted")
+	}
+	hostName := strings.TrimSpace(string(kernelName))
+	local, err := p.getent(ctx, "ahosts", []string{hostName})
 	if err != nil {
 		return unprovable(expected, firstLine(err.Error()), checkResolver)
 	}
 	if _, ok := local[m.GetAddress()]; !ok {
 		return failed(expected, fmt.Sprintf(`%s does not resolve to %s: daemons fail with "java.net.UnknownHostException" or bind to another address`,
-			m.GetName(), m.GetAddress()), checkResolver)
+			hostName, m.GetAddress()), checkResolver)
 	}
 	names, err := p.canonicalNames(ctx, []string{m.GetAddress()})
 	if err != nil {

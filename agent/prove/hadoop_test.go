@@ -91,6 +91,16 @@ func TestHadoopInstallation(t *testing.T) {
 	}
 }
 
+func TestJavaStartsFromTheKernelsHostName(t *testing.T) {
+	w, s := hadoopWorld(t)
+	w.write(t, "proc/sys/kernel/hostname", "other\n")
+	w.host.Commands.(*hosttest.Commands).Answer("getent ahosts -- other", "")
+	got := runProofs(t.Context(), "m-1", w.hadoopInstallation(t.Context(), s))[0]
+	if want := "other does not resolve"; got.State != no || !strings.Contains(got.Found, want) {
+		t.Errorf("got %v, want a failure with %q", got, want)
+	}
+}
+
 func FuzzHadoopSite(f *testing.F) {
 	f.Add(yarnSite)
 	f.Add(`<property name="fs.defaultFS" value="hdfs://${fs.defaultFS}:99999"/>`)

@@ -198,7 +198,7 @@ func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Me
 		return proven(expected, expected)
 	case errors.Is(err, os.ErrPermission):
 		return unprovable(expected, "the agent may not send a ping", "grant the agent CAP_NET_RAW")
-	case !peer.Ready:
+	case !p.mustAnswer(peer):
 		return unprovable(expected, "no answer yet", "wait until the machine is up")
 	}
 	return failed(expected, "no answer", "see wg show "+vpnLink+" on both: UDP port "+strconv.Itoa(int(s.Machine.GetVpn().GetPort()))+" must be open between them, and their clocks right")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -67,6 +68,8 @@ type Prover struct {
 	ping     func(ctx context.Context, address netip.Addr) error
 	// known is the newest answer of a time server.
 	known lastTime
+	// failing has the IDs of the peers that had to answer in the last round and failed a proof.
+	failing atomic.Pointer[[]string]
 }
 
 // New returns a Prover.
@@ -152,8 +155,24 @@ func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 		wg.Go(func() { sets[i] = runProofs(ctx, peer.MachineId, list) })
 	}
 	wg.Wait()
+	var failing []string
+	for i, peer := range peers {
+		if p.mustAnswer(peer) && slices.ContainsFunc(sets[i], hasFailed) {
+			failing = append(failing, peer.MachineId)
+		}
+	}
+	p.failing.Store(&failing)
 	return slices.Concat(sets...)
 }
+
+// mustAnswer reports whether a peer's silence fails a proof. A peer that is not ready may be booting. One that has lost its readiness to
+// a failed proof of ours is not excused by that, or the failure would erase itself.
+func (p *Prover) mustAnswer(peer *agentv1.Member) bool {
+	failing := p.failing.Load()
+	return peer.Ready || failing != nil && slices.Contains(*failing, peer.MachineId)
+}
+
+func hasFailed(p *agentv1.Proof) bool { return p.State == agentv1.ProofState_PROOF_STATE_FAILED }
 
 // runProofs runs proofs concurrently.
 func runProofs(ctx context.Context, machine string, list []proof) []*agentv1.Proof {

@@ -325,6 +325,26 @@ func TestPeers(t *testing.T) {
 	}
 }
 
+func TestPeerFailureOutlastsReadiness(t *testing.T) {
+	w, s := newWorld(t), state()
+	for i, round := range []struct {
+		ready bool
+		port  error
+		want  agentv1.ProofState
+	}{
+		{true, os.ErrDeadlineExceeded, no},
+		{false, os.ErrDeadlineExceeded, no},
+		{false, os.ErrDeadlineExceeded, no},
+		{false, syscall.ECONNREFUSED, yes},
+		{false, os.ErrDeadlineExceeded, maybe},
+	} {
+		s.Members["zk"][1].Ready, w.ports["10.0.0.2:2888"] = round.ready, port{err: round.port}
+		if got := w.Peers(t.Context(), s)[1].State; got != round.want {
+			t.Errorf("round %d: got %s, want %s", i, got, round.want)
+		}
+	}
+}
+
 // A denied port is known by its silence, which takes no longer to tell than need be.
 func TestSilenceIsSoonTold(t *testing.T) {
 	for name, c := range map[string]struct {

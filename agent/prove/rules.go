@@ -60,7 +60,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		return proven(expected, expected)
 	case allowed == mute:
 		return failed(expected, fmt.Sprintf("port %d answers for another machine", ConfirmPort), "check whether another host has the machine's address")
-	case peer.Ready:
+	case p.mustAnswer(peer):
 		return failed(expected, fmt.Sprintf("port %d does not answer", port), "see whether the machine is up, and its firewall: nft list table inet provisionr")
 	}
 	return unprovable(expected, "the machine does not answer", "wait until it is up")
