@@ -211,6 +211,13 @@ func TestAskedFaults(t *testing.T) {
 		}, "swap", no, "no swap"},
 		{"no swap wanted", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Swap.SizeMib = 0 }, "swap", no, "512 MiB in /swapfile"},
 		{"not mounted", empty("proc/self/mountinfo"), "filesystems", no, "/data is not mounted"},
+		{"read-only after an error", func(t *testing.T, w *world, _ *desired.State) {
+			w.write(t, "proc/self/mountinfo", "30 22 8:16 / /data rw,relatime - ext4 /dev/vdb ro,errors=remount-ro\n")
+		}, "filesystems", no, "/data is read-only"},
+		{"read-only as wanted", func(t *testing.T, w *world, s *desired.State) {
+			w.write(t, "proc/self/mountinfo", "30 22 8:16 / /data ro,relatime - ext4 /dev/vdb ro\n")
+			s.Pool.Filesystems[0].Options = []string{"ro"}
+		}, "filesystems", yes, ""},
 		{"another type", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Filesystems[0].Type = "xfs" }, "filesystems", no, "/data is ext4, not xfs"},
 		{"by a mount unit", func(t *testing.T, w *world, _ *desired.State) {
 			w.write(t, "etc/fstab", "")

@@ -210,10 +210,14 @@ func (p *Prover) filesystems(s *desired.State) verdict {
 		return unprovable(expected, "the kernel does not list its mounts", "see whether /proc is mounted")
 	}
 	mounted := make(map[string][2]string) // type and device of the topmost mount, by mount point
+	readOnly := make(map[string]bool)
 	for line := range strings.Lines(string(content)) {
 		before, after, ok := strings.Cut(line, " - ")
 		left, right := strings.Fields(before), strings.Fields(after)
-		if ok && len(left) > 4 && len(right) > 1 {
+		if ok && len(left) > 5 && len(right) > 2 {
+			// After an error, newer kernels leave ext4 flagged as writable and add emergency_ro.
+			options := strings.Split(left[5]+","+right[2], ",")
+			readOnly[unescape(left[4])] = slices.Contains(options, "ro") || slices.Contains(options, "emergency_ro")
 			mounted[unescape(left[4])] = [2]string{right[0], unescape(right[1])}
 		}
 	}
@@ -228,6 +232,8 @@ func (p *Prover) filesystems(s *desired.State) verdict {
 			wrong = append(wrong, f.Path+" is not mounted")
 		case is[0] != kind:
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
+		case readOnly[f.Path] && !slices.Contains(f.Options, "ro"):
+			return failed(expected, f.Path+" is read-only", "look for disk errors with dmesg and fsck, then mount it again")
 		case id == "":
 			wrong = append(wrong, fmt.Sprintf("%s is mounted from %s, which has no UUID", f.Path, is[1]))
 		case !byUUID(string(table), f.Path, id) && !p.mountUnit(f.Path, id):
