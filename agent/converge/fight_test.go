@@ -113,6 +113,16 @@ func TestFightEnds(t *testing.T) {
 	}
 }
 
+func TestMatchIsNoticedSoonAfterALongFight(t *testing.T) {
+	fighting(t, "file/a", func(t *testing.T, g *rig, r *heard) {
+		g.undo(r, 85, time.Second)
+		_ = r.Apply(t.Context())
+		g.Touch(r.trigger())
+		time.Sleep(3 * time.Second)
+		g.wantContested(t, false)
+	})
+}
+
 func TestTruceEndsWithOneRepair(t *testing.T) {
 	fighting(t, "file/a", func(t *testing.T, g *rig, r *heard) {
 		g.undo(r, 45*60, time.Second)

@@ -122,10 +122,12 @@ func (s *schedule) clearEvents(i int) {
 // reschedule schedules a resource according to its outcome. A blocked resource gets no retry; it is checked when it is unblocked.
 func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	p := &s.places[i]
+	// Nothing was attempted, so there is nothing to back off from, and the next event may show that it matches.
+	leftAlone := errors.Is(o.Err, ErrAudit) || contested(o.Err) && o.Diff != "" && !o.Changed
 	switch {
 	case blocked:
 		p.touched, p.retry, p.wait = time.Time{}, time.Time{}, 0
-	case errors.Is(o.Err, ErrAudit):
+	case leftAlone:
 		p.retry, p.wait = time.Time{}, 0
 	case errors.Is(o.Err, ErrPending):
 		p.retry, p.wait = now.Add(pendingRetry), 0
