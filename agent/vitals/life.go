@@ -53,6 +53,10 @@ func (l *life) observe(d host.Detail, stays bool, now time.Time) {
 		// What happened before the agent started counts, but does not make a loop by itself.
 		l.Restarts, l.streak = d.Restarts, min(d.Restarts, loopAfter-1)
 	}
+	// A long run ends a streak, whether the run goes on, crashes or is stopped.
+	if !l.up.IsZero() && now.Sub(l.up) >= longRun && !l.looping {
+		l.streak, l.untried = 0, false
+	}
 	// systemd may have restarted the unit between two looks.
 	for i := range d.Restarts - l.Restarts {
 		if i > 0 || l.crashed.Invocation != l.Invocation {
@@ -88,9 +92,6 @@ func (l *life) crash(run host.Detail, now time.Time) {
 	if run.Exited && run.Result == "success" && lived >= recycled && !l.looping {
 		l.streak = 0
 		return
-	}
-	if lived >= longRun && !l.looping {
-		l.streak, l.untried = 0, false
 	}
 	if l.streak++; l.streak == 1 {
 		l.longest, l.ran = 0, false

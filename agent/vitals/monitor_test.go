@@ -167,6 +167,19 @@ func TestThirdCrashOfAnOldServiceIsALoop(t *testing.T) {
 	})
 }
 
+func TestLongRunEndsAStreakAlsoIfItIsStopped(t *testing.T) {
+	test(t, app, func(m *machine) {
+		m.deploy("1")
+		m.after(time.Second, fine)
+		m.autoRestart()
+		m.after(time.Hour, fine)
+		m.start(app)
+		m.after(time.Second, fine)
+		m.autoRestart()
+		m.after(time.Second, fine)
+	})
+}
+
 func TestRestartsOnRequestAreNoCrashes(t *testing.T) {
 	test(t, app, func(m *machine) {
 		m.deploy("1")
