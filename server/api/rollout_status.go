@@ -43,7 +43,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		Settled: state.Wanted(p, nil), Size: p.GetSpec().GetSize(), Version: snapshot.Version(),
 		Proven: snapshot.LastProven(name, 0).GetGeneration(), Outcome: poolview.Outcome(snapshot, p, generation), Undo: present.GetUndo(),
 	}
-	view := poolview.Of(snapshot, p)
+	view, failing := poolview.Of(snapshot, p), map[string]*provisionrv1.RolloutMachine{}
 	out.Available, out.Failure = uint32(view.Available), out.Outcome.GetFailure()
 	for slot := range view.Slots() {
 		if slot.Holder == nil {
@@ -54,11 +54,17 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		if line.State == machineProven && state.Stays(p, slot.Index) {
 			out.Done++
 		}
-		if line.State == machineFailing && out.Failure == nil {
-			out.Failure = poolview.FailureOf(slot.Name, slot.Failure)
+		if line.State == machineFailing {
+			failing[slot.Name] = line
 		}
 	}
 	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
+	for _, slot := range view.WorstFirst() {
+		if e.broken = failing[slot.Name]; e.broken != nil {
+			e.serves, out.Failure = slot.Serving, cmp.Or(out.Failure, poolview.FailureOf(slot.Name, slot.Failure))
+			break
+		}
+	}
 	e.explain()
 	return out
 }
@@ -136,6 +142,9 @@ func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv
 type explainer struct {
 	*provisionrv1.RolloutStatus
 	pool *provisionrv1.Pool
+	// broken is the machine that fails worst, or nil. serves is set if clients still use it.
+	broken *provisionrv1.RolloutMachine
+	serves bool
 	// paused is the reason of the cluster-wide pause, if any.
 	paused string
 	// history summarizes the events about this pool; all summarizes those about all pools.
@@ -168,10 +177,10 @@ func (e *explainer) explain() {
 	r, wait := e.pool.GetRollout(), e.pool.GetRollout().GetWait()
 	turns, turn := e.in(machineTurn)
 	changing, one := e.in(machineChanging)
-	failing, broken := e.in(machineFailing)
+	broken := e.broken
 	waiting, waiter := e.in(machineWaiting)
 	held, _ := e.in(machineHeld)
-	whole := int(e.Done) == int(e.Size) && e.Settled == e.Generation && turns+changing+failing+waiting+held == 0
+	whole := int(e.Done) == int(e.Size) && e.Settled == e.Generation && turns+changing+waiting+held == 0 && broken == nil
 	switch {
 	case r.GetHalted() != "":
 		e.halted()
@@ -201,7 +210,9 @@ func (e *explainer) explain() {
 		e.is(rolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
 		e.Next = "the machine is repaired or replaced; then " + e.following(waiting+held)
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
-		e.remedy("replaces the machine", "provisionr machine replace %s", broken.GetMachine())
+		if !e.serves {
+			e.remedy("replaces the machine; its data is lost, except on kept disks", "provisionr machine replace %s", broken.GetMachine())
+		}
 	case awaitsApproval(e.pool, e.RolloutStatus):
 		e.is(rolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, counted(int(e.Done), "machine")), e.provenLast())
 		e.Asks = true
@@ -273,13 +284,13 @@ func (e *explainer) halted() {
 	if others != nil {
 		e.Next = "nothing until you act: " + few(others) + " will stay unchanged"
 	}
-	if e.Proven != 0 && e.Proven != e.Generation {
+	if e.Proven != 0 && e.Proven != e.Generation && e.GetUndo().GetTo() != e.Proven {
 		e.remedy(fmt.Sprintf("rolls back to generation %d, the last proven one", e.Proven), "provisionr rollout undo %s", e.Pool)
 	}
 	e.remedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
 	e.remedy("retries the same generation", "provisionr rollout resume %s", e.Pool)
-	if _, broken := e.in(machineFailing); broken != nil {
-		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
+	if e.broken != nil {
+		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", e.broken.GetMachine())
 	}
 }
 

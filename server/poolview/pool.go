@@ -46,6 +46,12 @@ func (v *Pool) Slot(index uint32) Slot {
 // Slots yields all slots by index, including those that were scaled away and still have a machine.
 func (v *Pool) Slots() iter.Seq[Slot] { return slices.Values(v.slots) }
 
+// WorstFirst returns all slots: those that are down and serve nobody, then the others, each by index.
+func (v *Pool) WorstFirst() []Slot {
+	rank := func(s Slot) int { return when(!s.Down || s.Serving, 1) }
+	return slices.SortedStableFunc(v.Slots(), func(a, b Slot) int { return cmp.Compare(rank(a), rank(b)) })
+}
+
 // Set adds or replaces a slot, and updates the sums.
 func (v *Pool) Set(s Slot) {
 	i, ok := v.find(s.Index)

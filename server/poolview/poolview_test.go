@@ -146,6 +146,13 @@ func TestReadyAndUpToDateAreTwoFigures(t *testing.T) {
 	}
 }
 
+func TestStatusLeadsWithWhatServesNobody(t *testing.T) {
+	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: unreachable, StillServes: true, Reason: "it answers"}, &status{Phase: unreachable, Reason: "it does not"})
+	if got, want := s.view().Status().GetMessage(), "web-2: it does not"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestHeirsCountAsMachinesOnly(t *testing.T) {
 	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready})
 	blocked := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Cause: "quota"}

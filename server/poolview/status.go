@@ -102,7 +102,7 @@ func (v *Pool) census() census {
 		c.delay = cmp.Or(c.delay, s.DrainHint(m))
 	}
 	free := 0
-	for _, slot := range v.slots {
+	for _, slot := range v.WorstFirst() {
 		free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
 		c.count(slot, p.GetMetadata().GetGeneration())
 	}

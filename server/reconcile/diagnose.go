@@ -120,7 +120,7 @@ func (p *planner) show(m *provisionrv1.Machine, d diagnosis) {
 		return
 	}
 	set := d.in(stay(m))
-	if status.GetPhase() == degraded && d.failure != nil {
+	if phase := status.GetPhase(); (phase == degraded || phase == unreachable) && d.failure != nil {
 		set.Reason = findings.Line(d.failure)
 	}
 	p.add(Action{Op: Move, Machine: id, Phase: set})

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -81,15 +82,15 @@ func (p *planner) diagnoseSilence(b *budget, m *provisionrv1.Machine) diagnosis 
 	d := diagnosis{failure: f, warnings: status.GetWarnings()}
 	switch knocking := p.recall(id).Knocking; {
 	case p.stopped(m):
-		f.Evidence = []string{"the provider says that it is not running"}
+		f.Cause += "; the provider says that the machine is not running"
 	case status.GetPhase() != unreachable:
 		d.stillServes = status.GetPhase() == ready
 	case knocking == nil || !p.mayStillServe(b, m):
-		d.stillServes, f.Evidence = status.GetStillServes(), status.GetFailure().GetEvidence()
+		d.stillServes, f.Cause = status.GetStillServes(), cmp.Or(status.GetFailure().GetCause(), f.Cause)
 	default:
 		var why string
 		d.stillServes, why = knocking.verdict(servicePorts(b.poolFor(p, m).GetSpec()))
-		f.Evidence = []string{why}
+		f.Cause += "; " + why
 	}
 	return d
 }

@@ -146,8 +146,13 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{remedy("events --pool "+pool, "shows what delays the launch"), audit}
 	case phase <= provisionrv1.Phase_PHASE_JOINING, phase == provisionrv1.Phase_PHASE_FAILED:
 		return []*provisionrv1.Remedy{console}
+	case status.GetStillServes():
+		return []*provisionrv1.Remedy{remedy("ssh "+id+" -- sudo systemctl restart provisionr-agent", "starts its agent again"), console}
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return []*provisionrv1.Remedy{console, audit, replace}
+	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():
+		// A replacement would get the same generation.
+		return []*provisionrv1.Remedy{rollout, remedy("rollout undo "+pool, "takes the change back that it fails with"), logs}
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again"), replace}
 	case phase != provisionrv1.Phase_PHASE_READY, !status.GetAgent().GetConverged():
