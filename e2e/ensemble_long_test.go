@@ -157,6 +157,7 @@ func TestEnsembleFails(t *testing.T) {
 	d := startDev(t, "10.214.19.0/24", 19243)
 	good := zookeeper(t)
 	bad := strings.Replace(good, "tickTime=2000", "tickTime=soon", 1)
+	bad = strings.Replace(bad, "  rollout:\n", "  rollout:\n    deadline: 45s\n", 1)
 	d.pv("apply", "-f", d.manifest(good), "--yes", "--timeout", "15m")
 	e := d.watch(t, "zk", 3)
 	e.whole(3)
@@ -165,7 +166,7 @@ func TestEnsembleFails(t *testing.T) {
 	fails := func() {
 		t.Helper()
 		code, out := d.code("apply", "-f", d.manifest(bad), "--yes", "--timeout", "10m")
-		if code != 1 || !strings.Contains(out, "is halted") || !strings.Contains(out, "check serves") && !strings.Contains(out, "check.serves") {
+		if code != 1 || !strings.Contains(out, "is halted") || !strings.Contains(out, "check.serves") && !strings.Contains(out, "service/zookeeper") {
 			t.Errorf("apply ends with %d, wanted 1 and the reason:\n%s", code, out)
 		}
 		if has := strings.Count(e.each("grep -c soon /etc/zookeeper/conf/zoo.cfg"), "1"); has != 1 {
