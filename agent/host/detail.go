@@ -13,6 +13,10 @@ import (
 // Detail is a unit's current or last run, and its relations to other units (org.freedesktop.systemd1(5)).
 type Detail struct {
 	Unit
+	// ID is the unit's real name. systemd signals and logs under it alone, whichever alias it was asked for.
+	ID string
+	// Stale means that the unit's files have changed since systemd read them.
+	Stale bool
 	// Invocation identifies the run. It is empty if the unit has not been started since systemd loaded it.
 	Invocation string
 	// Since is when the unit last became active.
@@ -53,6 +57,8 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 			Load: p.text("LoadState"), Active: p.text("ActiveState"), Sub: p.text("SubState"), File: p.text("UnitFileState"),
 			Oneshot: p["Type"] == "oneshot", Remains: p["RemainAfterExit"] == true,
 		},
+		ID:      p.text("Id"),
+		Stale:   p["NeedDaemonReload"] == true,
 		Since:   fromMonotonic(p.number("ActiveEnterTimestampMonotonic")),
 		Result:  p.text("Result"),
 		Skipped: p["ConditionResult"] == false && p.number("ConditionTimestampMonotonic") > 0 || p["Result"] == "exec-condition",

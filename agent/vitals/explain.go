@@ -41,7 +41,8 @@ func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 
 // describe puts a member's condition into words.
 func (m *Monitor) describe(ctx context.Context, one member, kind agentv1.FailureKind) *converge.Failure {
-	f := &converge.Failure{Kind: kind, Command: fmt.Sprintf("provisionr logs %s %s", m.machine, strings.TrimSuffix(one.name, ".service"))}
+	logged := strings.TrimSuffix(cmp.Or(one.ID, one.name), ".service")
+	f := &converge.Failure{Kind: kind, Command: fmt.Sprintf("provisionr logs %s %s", m.machine, logged)}
 	if kind == starting {
 		f.Cause, f.Next = one.name+" is still starting", "the agent waits for it"
 		if one.lies(true) {

@@ -50,7 +50,8 @@ type Status struct {
 	Unstarted bool
 	// Down lists the units that should run and that systemd will not start. It may include the listed one.
 	Down []string
-	// parts are the other members. due is when the judgement may change without a signal, or zero.
+	// parts are the other members, and the real name of a unit that is listed by an alias.
+	// due is when the judgement may change without a signal, or zero.
 	parts []string
 	due   time.Time
 }
@@ -75,7 +76,7 @@ func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]mem
 			continue
 		}
 		for _, part := range partsOf(owner.name, d) {
-			if _, seen := owners[part]; !seen && part != name && len(family) < maxFamily {
+			if _, seen := owners[part]; !seen && part != name && part != family[0].ID && len(family) < maxFamily {
 				owners[part], family = owner, append(family, member{name: part})
 			}
 		}
@@ -129,6 +130,9 @@ func (m *Monitor) scheduled(service string) bool {
 func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Status {
 	root := family[0]
 	s := Status{Serves: serves(family), Unstarted: root.Active == "inactive" && root.Invocation == ""}
+	if root.ID != "" && root.ID != root.name {
+		s.parts = append(s.parts, root.ID)
+	}
 	for i, one := range family {
 		if i > 0 {
 			s.parts = append(s.parts, one.name)

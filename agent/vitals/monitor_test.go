@@ -317,3 +317,18 @@ func TestMonitorNeedsOnlySignals(t *testing.T) {
 		}
 	})
 }
+
+func TestAliasIsFollowedUnderItsRealName(t *testing.T) {
+	const id = "app-server.service"
+	test(t, app, func(m *machine) {
+		m.edit(app, func(d *host.Detail) { d.ID = id })
+		m.look()
+		if got := (<-m.changes).Parts; !slices.Contains(got, id) {
+			m.Errorf("got %q to watch, want %s", got, id)
+		}
+		m.fail(app)
+		if got, want := m.after(time.Minute, step).Failure.Command, "provisionr logs web-1 app-server"; got != want {
+			m.Errorf("got %q, want %q", got, want)
+		}
+	})
+}

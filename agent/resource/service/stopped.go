@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -34,6 +35,9 @@ func (s *service) Crashed(ctx context.Context, since time.Time) bool {
 	unit := s.firstDown(ctx)
 	if unit == "" {
 		return false
+	}
+	if d, err := s.host.Units.Inspect(ctx, unit); err == nil {
+		unit = cmp.Or(d.ID, unit)
 	}
 	args := []string{"--boot", "--quiet", "--lines", "1", "--output", "cat", "_PID=1", "UNIT=" + unit, "JOB_TYPE=stop"}
 	if !since.IsZero() {
