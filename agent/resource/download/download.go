@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -101,6 +102,9 @@ func (d *download) Check(context.Context) (converge.Diff, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	text, err := d.compare()
+	if text == "" && err == nil {
+		return systemdunit.Unread(d.host, d.want.Path), nil
+	}
 	return converge.Diff{Text: textdiff.Bound(text)}, err
 }
 
@@ -183,6 +187,10 @@ func (d *download) Interrupts(ctx context.Context) (string, error) {
 
 // Apply implements converge.Resource.
 func (d *download) Apply(ctx context.Context) error {
+	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.put(ctx) })
+}
+
+func (d *download) put(ctx context.Context) error {
 	if d.broken != nil {
 		return d.broken
 	}

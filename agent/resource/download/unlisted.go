@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/implied"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -80,8 +81,8 @@ func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 }
 
 // Apply implements converge.Resource.
-func (g *unlisted) Apply(context.Context) error {
-	if err := g.remove(); err != nil {
+func (g *unlisted) Apply(ctx context.Context) error {
+	if err := systemdunit.Change(ctx, g.host, g.note.Path, g.remove); err != nil {
 		return err
 	}
 	return conffile.Remove(g.host, notePath(g.note.Path))

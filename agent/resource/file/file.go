@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/writers"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -110,6 +111,14 @@ func (f *file) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (f *file) Check(ctx context.Context) (converge.Diff, error) {
+	diff, err := f.compare(ctx)
+	if err != nil || !diff.Empty() {
+		return diff, err
+	}
+	return systemdunit.Unread(f.host, f.want.Path), nil
+}
+
+func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 	if f.want.Absent {
 		text, err := conffile.CheckAbsent(f.host, f.want.Path)
 		return converge.Diff{Text: text}, err
@@ -147,6 +156,10 @@ func (f *file) Opponent(ctx context.Context) string {
 
 // Apply implements converge.Resource.
 func (f *file) Apply(ctx context.Context) error {
+	return systemdunit.Change(ctx, f.host, f.want.Path, func() error { return f.write(ctx) })
+}
+
+func (f *file) write(ctx context.Context) error {
 	if f.want.Absent {
 		if err := f.recordPendingWrite(); err != nil {
 			return err

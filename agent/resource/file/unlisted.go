@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/implied"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -109,7 +110,7 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if what := conffile.Returns(g.host, g.path); what != "" {
 		return converge.Diff{Text: g.path + ": is not listed any more: " + what}, nil
 	}
-	return converge.Diff{}, nil
+	return systemdunit.Unread(g.host, g.path), nil
 }
 
 // Interrupts implements converge.Interrupting: services that were started with the file are restarted without it.
@@ -122,8 +123,8 @@ func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 }
 
 // Apply implements converge.Resource.
-func (g *unlisted) Apply(context.Context) error {
-	if err := conffile.GiveBack(g.host, g.path); err != nil {
+func (g *unlisted) Apply(ctx context.Context) error {
+	if err := systemdunit.Change(ctx, g.host, g.path, func() error { return conffile.GiveBack(g.host, g.path) }); err != nil {
 		return err
 	}
 	return g.notes.set(g.path, false)

@@ -33,7 +33,11 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 		return err
 	}
 	if !up || why != "" {
-		failure := s.launch(ctx, u, up, s.vitals.Starting(s.want.Name, now, why != "" || status.Unstarted))
+		outdated := why != "" || status.Unstarted
+		if err := s.reload(ctx, outdated); err != nil {
+			return err
+		}
+		failure := s.launch(ctx, u, up, s.vitals.Starting(s.want.Name, now, outdated))
 		if status, err = s.vitals.Look(ctx, s.want.Name); err != nil {
 			return errors.Join(failure, err)
 		}
@@ -48,18 +52,36 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 	return s.revive(ctx, status.Down)
 }
 
+// reload has systemd see the unit as it would at a boot. The parts of a wrapper may come from a generator, which derives them from
+// the wrapper's configuration files at each reload (systemd.generator(7)).
+func (s *service) reload(ctx context.Context, outdated bool) error {
+	before, err := s.host.Units.Inspect(ctx, s.want.Name)
+	wrapper := before.Remains || strings.HasSuffix(s.want.Name, ".target")
+	if due := before.Stale || outdated && wrapper; err != nil || !due {
+		return err
+	}
+	if err := s.host.Units.DaemonReload(ctx); err != nil {
+		return err
+	}
+	after, err := s.host.Units.Inspect(ctx, s.want.Name)
+	if err != nil {
+		return err
+	}
+	// A part that is no longer wanted would be restarted with the wrapper, without its configuration.
+	for _, part := range before.Parts {
+		if slices.Contains(before.Wants, part) && !slices.Contains(after.Wants, part) && slices.Contains(after.Parts, part) {
+			err = errors.Join(err, s.host.Units.Stop(ctx, part))
+		}
+	}
+	return err
+}
+
 // launch has systemd start or restart the unit. changed says that its files are new to it.
 func (s *service) launch(ctx context.Context, u host.Unit, up, changed bool) error {
 	// Only a restart lifts the start limit that the previous files may have run into.
 	mended := changed && u.Active == "failed" && strings.HasSuffix(s.want.Name, ".service")
 	if !up && !mended {
 		return s.startUnit(ctx)
-	}
-	// Another resource may have changed a unit file.
-	if slices.ContainsFunc(s.want.RestartOn, isUnitFile) {
-		if err := s.host.Units.DaemonReload(ctx); err != nil {
-			return err
-		}
 	}
 	return s.host.Units.Restart(ctx, s.want.Name)
 }

@@ -91,3 +91,49 @@ func TestFailedPartFailsTheStartAndIsRetriedAlone(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// generates are units of which one is different after a reload.
+type generates struct {
+	*hosttest.Units
+	reloaded host.Detail
+}
+
+func (g generates) DaemonReload(ctx context.Context) error {
+	g.SetDetail(unit, g.reloaded)
+	return g.Units.DaemonReload(ctx)
+}
+
+func TestUnitIsStartedAsABootWouldStartIt(t *testing.T) {
+	const part = "zookeeper@a.service"
+	parts := []string{part}
+	wrapper := host.Unit{Load: "loaded", Active: "active", Sub: "exited", Oneshot: true, Remains: true}
+	plain := host.Unit{Load: "loaded", Active: "active"}
+	for name, c := range map[string]struct {
+		before, after host.Detail
+		part          string
+		want          []string
+	}{
+		"new part": {
+			host.Detail{Unit: wrapper}, host.Detail{Unit: wrapper, Parts: parts, Wants: parts}, "inactive",
+			[]string{"daemon-reload", "restart " + unit, "restart " + part},
+		},
+		"dropped part": {
+			host.Detail{Unit: wrapper, Parts: parts, Wants: parts}, host.Detail{Unit: wrapper, Parts: parts}, "active",
+			[]string{"daemon-reload", "stop " + part, "restart " + unit},
+		},
+		"manual part": {
+			host.Detail{Unit: wrapper, Parts: parts}, host.Detail{Unit: wrapper, Parts: parts}, "active",
+			[]string{"daemon-reload", "restart " + unit},
+		},
+		"stale unit": {host.Detail{Unit: plain, Stale: true}, host.Detail{Unit: plain}, "inactive", []string{"daemon-reload", "restart " + unit}},
+	} {
+		h, _, u := hosttest.New(t)
+		u.SetDetail(unit, c.before)
+		u.Set(part, host.Unit{Load: "loaded", Active: c.part})
+		h.Units = generates{u, c.after}
+		err := resource(&h, &agentv1.Service{Name: unit, Running: true, RestartOn: []string{"/etc/a.conf"}}).Apply(t.Context())
+		if got := u.Log(); err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, %v, want %q", name, got, err, c.want)
+		}
+	}
+}

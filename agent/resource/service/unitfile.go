@@ -60,9 +60,6 @@ func templateOf(unit string) string {
 	return name + "@" + path.Ext(instance)
 }
 
-// isUnitFile reports whether changing the file requires a daemon-reload.
-func isUnitFile(path string) bool { return strings.HasPrefix(path, "/etc/systemd/") }
-
 // splitName splits a unit name at its last dot: php8.2-fpm.service is php8.2-fpm and service.
 func splitName(unit string) (base, ending string) {
 	ext := path.Ext(unit)

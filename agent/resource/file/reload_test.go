@@ -1,0 +1,39 @@
+package file_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/agent/resource/file"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestSystemdIsReloadedForItsFiles(t *testing.T) {
+	for path, want := range map[string]bool{"/etc/systemd/system/cron.service.d/x.conf": true, "/etc/cron.d/x": false} {
+		h, _, units := hosttest.New(t)
+		accounts(t, h.Root)
+		reloads := func(s *desired.State) bool {
+			before := len(units.Log())
+			ordered, _ := converge.Order(file.New(s, &h))
+			for _, r := range ordered {
+				if d, _ := r.Check(t.Context()); !d.Empty() {
+					_ = r.Apply(t.Context())
+				}
+			}
+			return slices.Contains(units.Log()[before:], "daemon-reload")
+		}
+		listed := state(&agentv1.File{Path: path, Source: &agentv1.File_Content{Content: []byte("x")}})
+		for i, s := range []*desired.State{listed, state()} {
+			units.Fail("daemon-reload", errors.New("no answer"))
+			tried := reloads(s)
+			units.Fail("daemon-reload", nil)
+			if retried := reloads(s); tried != want || retried != want || reloads(s) {
+				t.Errorf("%s, change %d: got a reload: %v, again after its failure: %v; want %v, and none after that", path, i, tried, retried, want)
+			}
+		}
+	}
+}
