@@ -23,6 +23,8 @@ const (
 	journalTimeout = 3 * time.Second
 	// lastWords is how long before the end of a run a line may have been written to explain it.
 	lastWords = 3 * time.Second
+	// bannerLines is how many lines below a banner are taken for its text.
+	bannerLines = 3
 )
 
 // Explain returns why a unit is down after the agent's attempt to start it, or nil if it did not get as far as running.
@@ -130,6 +132,7 @@ func (m *Monitor) journal(ctx context.Context, invocation string) (entries []ent
 var (
 	digits  = regexp.MustCompile(`[0-9]+`)
 	colours = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+	banner  = regexp.MustCompile(`[*=#!-]{3} .* [*=#!-]{3,}$`)
 	// complaints match the lines that may be a cause, the most telling kind first.
 	complaints = []*regexp.Regexp{
 		regexp.MustCompile(`^(Caused by|panic): `),
@@ -155,14 +158,34 @@ func cause(entries []entry, run host.Detail) string {
 	if len(lines) == 0 || killed {
 		return result(run)
 	}
-	line := lines[len(lines)-1]
 	if i := complaint(lines); i >= 0 {
-		line = lines[i]
-	} else if run.Result == "success" || harmless.MatchString(line) {
+		return statement(lines[i:])
+	}
+	last := len(lines) - 1
+	if run.Result == "success" || harmless.MatchString(lines[last]) {
 		return result(run)
 	}
-	return cmp.Or(prefix.ReplaceAllString(line, ""), line)
+	return statement(lines[last:])
 }
+
+// statement returns the first line. A heading only announces the cause: one that ends in a colon is continued by the next line, and
+// a banner gives way to the lines below it.
+func statement(lines []string) string {
+	first, rest := lines[0], lines[1:]
+	switch {
+	case len(rest) > 0 && banner.MatchString(first):
+		var parts []string
+		for _, line := range rest[:min(len(rest), bannerLines)] {
+			parts = append(parts, strings.TrimSuffix(message(line), ":"))
+		}
+		return strings.Join(parts, ": ")
+	case len(rest) > 0 && strings.HasSuffix(first, ":"):
+		return message(first) + " " + statement(rest)
+	}
+	return message(first)
+}
+
+func message(line string) string { return cmp.Or(prefix.ReplaceAllString(line, ""), line) }
 
 // complaint returns the index of the most telling line, or -1.
 func complaint(lines []string) int {

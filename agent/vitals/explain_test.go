@@ -25,6 +25,15 @@ func TestCauseIsTheProgramsOwnLine(t *testing.T) {
 		{"Exception: oops\n\tat a.B(B.java:1)\nCaused by: java.net.BindException: no", "exit-code", "java.net.BindException: no"},
 		{"WARN unknown option x\n2026-01-02T03:04:05Z ERROR no database\nbye", "exit-code", "no database"},
 		{"2026/01/02 03:04:05 cannot start", "exit-code", "cannot start"},
+		{
+			"AH00526: Syntax error on line 1 of /etc/a.conf:\nInvalid command 'Timeot'\nAction 'start' failed.",
+			"exit-code", "AH00526: Syntax error on line 1 of /etc/a.conf: Invalid command 'Timeot'",
+		},
+		{
+			"*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\nReading the configuration file, at line 4\n>>> 'maxmemroy 1'\nBad directive",
+			"exit-code", "Reading the configuration file, at line 4: >>> 'maxmemroy 1': Bad directive",
+		},
+		{"syntax error in:", "exit-code", "syntax error in:"},
 		{"INFO listening", "exit-code", "exited with status 1"},
 		{"", "exit-code", "exited with status 1"},
 		{"GET /a: not found", "oom-kill", "killed by the OOM killer"},
