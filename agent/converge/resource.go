@@ -136,6 +136,8 @@ type Diff struct {
 	Text string
 	// Part says what differs, if the resource covers things that come and go. Repairs of different parts are not repetitions.
 	Part string
+	// Futile means that a repair is known not to hold, as in a crash loop. It is made, but not reported as one.
+	Futile bool
 }
 
 // Empty reports whether nothing differs.

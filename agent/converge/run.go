@@ -29,6 +29,8 @@ type Outcome struct {
 	Changed bool
 	// Drift means that the resource had matched the same desired state before.
 	Drift bool
+	// Futile is that of the Diff.
+	Futile bool
 	// Interrupts describes what the change would interrupt. It is set only by Check and while the machine waits for its turn.
 	Interrupts string
 	// Err is why the resource still differs or could not be checked.
@@ -231,7 +233,7 @@ func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome)
 		o.Err = fmt.Errorf("cannot check: %w", err)
 		return
 	}
-	o.Diff = bounded(diff.Text)
+	o.Diff, o.Futile = bounded(diff.Text), diff.Futile
 	if diff.Empty() {
 		o.Err = f.matches(r, time.Now())
 		return
@@ -334,7 +336,7 @@ func (o *Outcome) retried() bool {
 
 // change converts the outcome for a report.
 func (o *Outcome) change(at time.Time) *agentv1.ResourceChange {
-	c := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, Drift: o.Drift, At: timestamppb.New(at)}
+	c := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, Drift: o.Drift && !o.Futile, At: timestamppb.New(at)}
 	switch {
 	case errors.Is(o.Err, ErrAudit):
 		c.Audit = true

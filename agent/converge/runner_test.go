@@ -296,3 +296,23 @@ func TestCheckChangesNothing(t *testing.T) {
 		t.Errorf("outcomes %+v", run.Outcomes)
 	}
 }
+
+// looping is a thing whose repairs do not hold.
+type looping struct{ *thing }
+
+func (l looping) Check(ctx context.Context) (converge.Diff, error) {
+	d, err := l.thing.Check(ctx)
+	d.Futile = true
+	return d, err
+}
+
+func TestFutileRepairIsNotReportedAsOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, a := start(t), &thing{node: node{"a/1", nil}}
+		g.set(t, "one", looping{a})
+		a.spoil()
+		if got := g.wake().Changes; len(got) != 1 || got[0].Drift {
+			t.Errorf("got %v, want one change that is no repair of drift", got)
+		}
+	})
+}

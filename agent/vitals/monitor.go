@@ -170,6 +170,14 @@ func (m *Monitor) Down(ctx context.Context, name string) ([]string, error) {
 	return s.Down, err
 }
 
+// Loops reports whether the last look found a crash loop in a listed unit's family.
+func (m *Monitor) Loops(name string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f := m.last[name].Failure
+	return f != nil && f.Kind == crashLoop
+}
+
 func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()

@@ -201,8 +201,12 @@ func TestChangedFilesEndALoop(t *testing.T) {
 		if got, want := m.after(0, loop).Failure.Cause, "crash loop: exited with status 1"; got != want {
 			m.Errorf("got %q, want %q", got, want)
 		}
+		looped := m.monitor.Loops(app)
 		m.deploy("good")
 		m.after(0, starting)
+		if loops := m.monitor.Loops(app); !looped || loops {
+			m.Errorf("got a loop before: %v, after: %v, want one only before", looped, loops)
+		}
 		if m.after(vitals.Steady, fine).Shaky {
 			m.Error("it is still shaky")
 		}

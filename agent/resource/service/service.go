@@ -125,7 +125,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 			diffs = append(diffs, unit+" is down, wanted running")
 		}
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return converge.Diff{Text: textdiff.Join(diffs...), Futile: s.vitals.Loops(s.want.Name)}, nil
 }
 
 // files returns the desired unit file and drop-in, which depend on what exists.
