@@ -129,8 +129,6 @@ type Agent struct {
 
 	state   atomic.Pointer[desired.State]
 	lastRun atomic.Pointer[converge.Run]
-	// applied is the state that lastRun is of.
-	applied atomic.Pointer[desired.State]
 	// linked is signalled when a session starts.
 	linked chan struct{}
 	// ending is closed when the agent shuts down.
@@ -354,7 +352,7 @@ func (a *Agent) connected(server string) {
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
 	s, _ := r.Epoch.(*desired.State)
-	a.applied.Store(s)
+	a.proofs.applied.Store(s)
 	a.status.recordRun(r)
 	a.resources.recordRun(r.Run)
 	a.reporter.done(r)

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -38,6 +39,8 @@ type proofs struct {
 	settled func() moment
 	// last returns the newest finished run, or nil.
 	last func() *converge.Run
+	// applied is the state that last is of.
+	applied atomic.Pointer[desired.State]
 	// done receives each complete set. The hash is that of the desired state, if all the proofs were made under the same one.
 	done func(set []*agentv1.Proof, all bool, hash []byte)
 	// examine is Parts.Examine.
@@ -95,7 +98,7 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	if s == nil {
 		return true
 	}
-	first := p.last()
+	applied, first := p.applied.Load(), p.last()
 	var own, peers []*agentv1.Proof
 	var both sync.WaitGroup
 	both.Go(func() { own = p.prover.Own(ctx, s) })
@@ -107,6 +110,9 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	// The machine may have got its turn meanwhile, so a proof may have seen either run.
 	excuseDeferred(own, first)
 	excuseDeferred(own, p.last())
+	if halfApplied := applied != nil && !bytes.Equal(applied.Hash, s.Hash); halfApplied && !all {
+		keepUnreached(own, p.proven.proofs)
+	}
 	return p.publish(&p.proven, set{append(own, peers...), at}, all)
 }
 

@@ -88,6 +88,20 @@ func TestTurnDuringProofsIsNoFailure(t *testing.T) {
 	}
 }
 
+func TestDifferenceThatNoRunHasReachedIsNoFailure(t *testing.T) {
+	p := newProofs(&overtaken{}, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+	p.last = func() *converge.Run { return nil }
+	p.done = func([]*agentv1.Proof, bool, []byte) {}
+	p.proven.proofs = []*agentv1.Proof{{Assumption: "files", State: agentv1.ProofState_PROOF_STATE_PROVEN}}
+	p.applied.Store(&desired.State{Hash: []byte("old")})
+	p.state.Store(&desired.State{Hash: []byte("new")})
+	before := p.prove(t.Context(), false)
+	p.applied.Store(p.state.Load())
+	if after := p.prove(t.Context(), false); !before || after {
+		t.Errorf("got it holding before the run: %v, after: %v, want only before", before, after)
+	}
+}
+
 // shaking is a machine on which a service crashes and recovers during the proofs.
 type shaking struct{ *settling }
 

@@ -53,6 +53,17 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 	}
 }
 
+// keepUnreached restores the earlier result of proofs that only find a difference from a new state. Its first run has yet to apply
+// or defer that difference, and a round follows the run.
+func keepUnreached(set, earlier []*agentv1.Proof) {
+	for i, p := range set {
+		differs := p.State == agentv1.ProofState_PROOF_STATE_FAILED && p.Failure == nil && kinds[p.Assumption] != nil
+		if j := slices.IndexFunc(earlier, func(e *agentv1.Proof) bool { return e.Assumption == p.Assumption }); differs && j >= 0 {
+			set[i] = earlier[j]
+		}
+	}
+}
+
 // onlyWaits returns why the first waiting resource of the kinds waits. It returns "" if none waits or one has failed.
 func onlyWaits(run *converge.Run, kinds []string) (why string) {
 	for i := range run.Outcomes {

@@ -77,7 +77,7 @@ func (a *Agent) unitChanged(c vitals.Change) {
 		a.proofs.between(a.reporter.unsettled)
 	}
 	// Proofs of a state that is half applied would fail for no reason, and a round follows its first run. Only bad news cannot wait.
-	if applied := a.applied.Load(); applied != nil && (c.Fails || bytes.Equal(applied.Hash, a.state.Load().Hash)) {
+	if applied := a.proofs.applied.Load(); applied != nil && (c.Fails || bytes.Equal(applied.Hash, a.state.Load().Hash)) {
 		a.proofs.requestRound()
 	}
 }
