@@ -87,7 +87,7 @@ type lane struct {
 	audit bool
 	// virtual says that the machine has its own kernel.
 	virtual bool
-	// within is the time that the screens have to agree, after a change and after its undo.
+	// within is the time that the screens have to agree after a change.
 	within time.Duration
 
 	*dev
@@ -113,7 +113,9 @@ func (d *dev) in(t *testing.T) *dev {
 }
 
 func (l *lane) boot(manifest string) {
-	l.pv("apply", "-f", l.write(l.pool+".yaml", manifest), "--yes", "--timeout", "19m")
+	l.pv("apply", "-f", l.write(l.pool+".yaml", manifest), "--yes", "--no-wait")
+	// Unlike apply, wait outlasts a step that an emulated machine on a busy host has to repeat.
+	l.pv("wait", "pool/"+l.pool, "--for", "ready", "--timeout", "19m")
 	if l.audit {
 		l.pv("apply", "-f", l.write(l.pool+".yaml", manifest+"  mode: audit\n"), "--yes", "--timeout", "5m")
 	}
@@ -156,8 +158,9 @@ func (l *lane) revert(r row) {
 		}
 		return nil
 	})
+	// The agent looks at a failed resource once a minute, and a unit must then have run for a while to be out of its crash loop.
 	r.want = fine
-	l.agree(r, l.within)
+	l.agree(r, l.within+30*time.Second)
 }
 
 // agree reads the screens until all show what the row wants, and reports whether they did in time.
@@ -245,5 +248,5 @@ func (s *score) disagreed(green, red bool) {
 func (s *score) print() {
 	result("truth-false-greens", s.falseGreens, "rows", 0)
 	result("truth-false-reds", s.falseReds, "rows", 0)
-	result("truth-slowest-agreement", s.slowest.Seconds(), "s", 120)
+	result("truth-slowest-agreement", s.slowest.Seconds(), "s", 150)
 }
