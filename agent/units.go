@@ -73,6 +73,10 @@ func (a *Agent) unitChanged(c vitals.Change) {
 	if c.Repair {
 		a.runner.Touch(converge.Trigger{Kind: converge.OnUnit, Name: c.Unit})
 	}
+	// A person may have cured it, and the back-off of the last failed start would keep the machine out of service.
+	if c.Recovered {
+		a.runner.Retry()
+	}
 	if a.settling.shake(c.Shaky) {
 		a.proofs.between(a.reporter.unsettled)
 	}

@@ -158,7 +158,7 @@ func (l *lane) revert(r row) {
 		}
 		return nil
 	})
-	// The agent looks at a failed resource once a minute, and a unit must then have run for a while to be out of its crash loop.
+	// The agent looks at a failed resource once a minute, and a unit must run for a while to be out of its crash loop.
 	r.want = fine
 	l.agree(r, l.within+30*time.Second)
 }

@@ -32,6 +32,8 @@ type Change struct {
 	Repair bool
 	// Fails means that it has been started and has a failure.
 	Fails bool
+	// Recovered means that it had one until now.
+	Recovered bool
 	// Shaky and Parts are about all listed units.
 	Shaky bool
 	Parts []string
@@ -90,7 +92,7 @@ func (m *Monitor) Set(machine string, services []*agentv1.Service) {
 		}
 		delete(m.last, name)
 		delete(m.tried, name)
-		m.announce(name)
+		m.announce(name, false)
 	}
 }
 
@@ -196,14 +198,14 @@ func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 	}
 	m.last[name] = is
 	if was.due = is.due; !reflect.DeepEqual(is, was) {
-		m.announce(name)
+		m.announce(name, was.Failure != nil && !was.Unstarted && is.Failure == nil)
 	}
 	return is, nil
 }
 
-func (m *Monitor) announce(name string) {
+func (m *Monitor) announce(name string, recovered bool) {
 	is := m.last[name]
-	c := Change{Unit: name, Repair: len(is.Down) > 0, Fails: is.Failure != nil && !is.Unstarted}
+	c := Change{Unit: name, Repair: len(is.Down) > 0, Fails: is.Failure != nil && !is.Unstarted, Recovered: recovered}
 	for _, s := range m.last {
 		c.Shaky, c.Parts = c.Shaky || s.Shaky, append(c.Parts, s.parts...)
 	}

@@ -336,3 +336,23 @@ func TestAliasIsFollowedUnderItsRealName(t *testing.T) {
 		}
 	})
 }
+
+func TestCureByHandIsAnnouncedOnce(t *testing.T) {
+	test(t, app, func(m *machine) {
+		m.after(time.Minute, fine)
+		m.fail(app)
+		m.after(time.Minute, step)
+		m.start(app)
+		m.after(time.Minute, fine)
+		m.after(time.Minute, fine)
+		recoveries := 0
+		for len(m.changes) > 0 {
+			if (<-m.changes).Recovered {
+				recoveries++
+			}
+		}
+		if recoveries != 1 {
+			m.Errorf("got %d recoveries, want 1", recoveries)
+		}
+	})
+}
