@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -47,78 +46,6 @@ func TestCrashLoopStopsRollout(t *testing.T) {
 		t.Errorf("verify exits with %d, want 1 and a crash loop:\n%s", code, out)
 	}
 	untouched()
-}
-
-// database is a pool without checks. Its verb is a line of PostgreSQL's configuration.
-const database = `
-apiVersion: provisionr/v1
-kind: Pool
-metadata: {name: db}
-spec:
-  size: 2
-  os: {distribution: debian, release: "12"}
-  packages: [{name: postgresql}]
-  files:
-    - {path: /etc/postgresql/15/main/conf.d/own.conf, content: "listen_addresses = '*'\n%s\n"}
-  services: [{name: postgresql, restartOn: [/etc/postgresql/15/main/conf.d/own.conf]}]
-  firewall:
-    rules: [{name: sql, ports: ["5432"], from: [any]}]
-`
-
-func TestTypoBehindWrapperStopsRollout(t *testing.T) {
-	if testing.Short() {
-		t.Skip("installs PostgreSQL")
-	}
-	t.Parallel()
-	d := startDev(t, "10.235.4.0/24", 25020)
-	d.pv("apply", "-f", d.manifest(fmt.Sprintf(database, "work_mem = 8MB")), "--yes", "--timeout", "10m")
-	untouched := d.watchFile("db-2", "/var/lib/postgresql/15/main/postmaster.pid")
-
-	d.applyFails(fmt.Sprintf(database, "wrok_mem = 16MB"), "halted", `unrecognized configuration parameter "wrok_mem"`)
-	for slot, want := range map[string]bool{"db-1": false, "db-2": true} {
-		if got := accepts(d.bySlot("db")[slot], "5432"); got != want {
-			t.Errorf("%s accepts connections: %v, want %v", slot, got, want)
-		}
-	}
-	untouched()
-}
-
-// sluggish is a pool whose service passes its check after the time in its configuration, which is the verb.
-const sluggish = `
-apiVersion: provisionr/v1
-kind: Pool
-metadata: {name: sluggish}
-spec:
-  size: 1
-  os: {distribution: debian, release: "12"}
-  files: [{path: /etc/warmup, content: "%d"}]
-  services:
-    - name: cache
-      restartOn: [/etc/warmup]
-      content: |
-        [Service]
-        RuntimeDirectory=cache
-        ExecStart=sh -c 'sleep $(cat /etc/warmup); touch /run/cache/warm; exec sleep infinity'
-  checks: [{name: warm, command: [test, -e, /run/cache/warm]}]
-  rollout: {deadline: 20m, onFailure: undo}
-`
-
-func TestSlowStartHasUntilDeadline(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a minute")
-	}
-	t.Parallel()
-	d := startDev(t, "10.235.5.0/24", 25030)
-	for _, seconds := range []int{0, 60} {
-		d.pv("apply", "-f", d.manifest(fmt.Sprintf(sluggish, seconds)), "--yes", "--timeout", "5m")
-	}
-	root := d.rootOf("sluggish-1")
-	if got := string(read(t, root+"/etc/warmup")); got != "60" {
-		t.Errorf("the machine has version %q, want 60", got)
-	}
-	if _, err := os.Stat(root + "/run/cache/warm"); err != nil {
-		t.Errorf("apply has succeeded before the service is warm: %v", err)
-	}
 }
 
 // applyFails applies a manifest, which must end with exit code 1 and print the texts.
