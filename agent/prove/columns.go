@@ -101,14 +101,17 @@ func unlessFailing(run outcomes, kind string, seen verdict) verdict {
 	if v.state != agentv1.ProofState_PROOF_STATE_FAILED {
 		return seen
 	}
-	last, err := run()
-	failing := func(o converge.Outcome) bool {
-		return strings.HasPrefix(o.Resource, kind+"/") && !o.Waits() && o.Err != nil
-	}
-	if err == nil && !slices.ContainsFunc(last.Outcomes, failing) {
+	if last, err := run(); err == nil && !failing(last, kind) {
 		return seen
 	}
 	return v
+}
+
+// failing reports whether a resource of the kind is left as it is for another reason than a turn, as after a failure or in an audit.
+func failing(run *converge.Run, kind string) bool {
+	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool {
+		return strings.HasPrefix(o.Resource, kind+"/") && o.Err != nil && !o.Waits()
+	})
 }
 
 // blind is the verdict when the observation itself fails.

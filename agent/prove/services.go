@@ -3,7 +3,6 @@ package prove
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -32,7 +31,7 @@ func (p *Prover) services(ctx context.Context, s *desired.State, run outcomes) v
 			continue
 		}
 		// A change that waits for its turn has no failure. It will be excused, and must not take a failure with it.
-		if v.failure == nil && !differs(last) || vitals.Graver(status.Failure.Kind, v.failure.GetKind()) {
+		if v.failure == nil && !failing(last, "service") || vitals.Graver(status.Failure.Kind, v.failure.GetKind()) {
 			v = failedWith(v.expected, status.Failure.Of(resource))
 		}
 	}
@@ -42,11 +41,4 @@ func (p *Prover) services(ctx context.Context, s *desired.State, run outcomes) v
 // reached reports whether a run has dealt with a resource, instead of predating or deferring it.
 func reached(run *converge.Run, resource string) bool {
 	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool { return o.Resource == resource && !o.Waits() })
-}
-
-// differs reports whether a service is left as it is for another reason than a turn, as in an audit.
-func differs(run *converge.Run) bool {
-	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool {
-		return strings.HasPrefix(o.Resource, "service/") && o.Err != nil && !o.Waits()
-	})
 }
