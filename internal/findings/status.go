@@ -29,6 +29,14 @@ func Line(f *provisionrv1.Failure) string {
 	return f.GetSubject() + ": " + f.GetCause()
 }
 
+// OnSlot pairs a failure with its slot. It returns nil if there is no failure.
+func OnSlot(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
+	if f == nil {
+		return nil
+	}
+	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
+}
+
 // Past returns a failure that a rollback has dealt with, without what was to happen next. It returns nil for nil.
 func Past(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
 	if f == nil {

@@ -1,4 +1,4 @@
-// Package text shortens program output for use in messages and records.
+// Package text shortens and quotes text for use in messages, records and commands.
 package text
 
 import "strings"
@@ -23,3 +23,6 @@ func LastLine(s string) string {
 	s = strings.TrimSpace(s)
 	return strings.TrimSpace(s[strings.LastIndexByte(s, '\n')+1:])
 }
+
+// ShellQuote makes s one word for a shell (POSIX Shell Command Language, section 2.2.2).
+func ShellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/boot"
@@ -103,9 +104,7 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 // machine cannot make.
 func (a Adoption) command() string {
 	return strings.Join([]string{
-		"curl -fsS --insecure --pinnedpubkey", quote("sha256//" + a.Pin), "-H", quote(boot.TokenHeader + ": " + a.Token), quote(a.URL), "| sudo sh",
+		"curl -fsS --insecure --pinnedpubkey", text.ShellQuote("sha256//" + a.Pin),
+		"-H", text.ShellQuote(boot.TokenHeader + ": " + a.Token), text.ShellQuote(a.URL), "| sudo sh",
 	}, " ")
 }
-
-// quote quotes a shell word (POSIX Shell Command Language, section 2.2.2).
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

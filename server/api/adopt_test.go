@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
@@ -84,7 +85,7 @@ func TestAdoptMachine(t *testing.T) {
 // Whatever is in a word, a shell takes it as it is.
 func TestQuote(t *testing.T) {
 	for _, word := range []string{"", "a b", "it's", "$(reboot)", "`reboot`", "a\nb", `\'";|&`} {
-		out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", "printf %s "+quote(word)).Output()
+		out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", "printf %s "+text.ShellQuote(word)).Output()
 		if err != nil || string(out) != word {
 			t.Errorf("%q became %q, %v", word, out, err)
 		}

@@ -61,7 +61,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
-			e.serves, out.Failure = slot.Serving, cmp.Or(out.Failure, poolview.FailureOf(slot.Name, slot.Failure))
+			e.serves, out.Failure = slot.Serving, cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
 			break
 		}
 	}

@@ -89,10 +89,10 @@ func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, 
 		s, slot, url := m.GetStatus(), m.GetSpec().GetSlot(), "/machines/"+nameOf(m)
 		if state, what, detail := machineTrouble(m, now); state != "" {
 			since := cmp.Or(s.GetFailure().GetSince(), s.GetSince())
-			concerns = append(concerns, concern{state, slot + " " + what, detail, since, url, slotFailure(slot, s.GetFailure())})
+			concerns = append(concerns, concern{state, slot + " " + what, detail, since, url, findings.OnSlot(slot, s.GetFailure())})
 		} else if len(s.GetWarnings()) > 0 && !findings.Leaves(m) {
 			first := s.GetWarnings()[0]
-			warnings = append(warnings, concern{"warning", slot + " stays in service", "", first.GetSince(), url, slotFailure(slot, first)})
+			warnings = append(warnings, concern{"warning", slot + " stays in service", "", first.GetSince(), url, findings.OnSlot(slot, first)})
 		}
 	}
 	concerns = append(concerns, warnings...)

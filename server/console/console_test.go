@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -184,7 +185,7 @@ func TestRolloutPageTellsWhatWasRolledBack(t *testing.T) {
 		if get, ok := req.(*provisionrv1.GetRolloutRequest); ok && get.Generation == 1 {
 			resp.(*provisionrv1.RolloutStatus).Outcome = &provisionrv1.GenerationOutcome{
 				Generation: 1, State: provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, EndedBy: 2,
-				Failure: slotFailure("web-1", &provisionrv1.Failure{Subject: "service/nginx.service", Cause: "unknown \x1b[31mdirective"}),
+				Failure: findings.OnSlot("web-1", &provisionrv1.Failure{Subject: "service/nginx.service", Cause: "unknown \x1b[31mdirective"}),
 			}
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -19,7 +20,7 @@ func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"ago":         func(t time.Time) string { return relative(time.Since(t)) },
 		"bytes":       findings.Bytes,
-		"failureOf":   slotFailure,
+		"failureOf":   findings.OnSlot,
 		"headline":    func(slot string, f *provisionrv1.Failure) string { return plainText(findings.Headline(slot, f)) },
 		"stillServes": func() string { return findings.StillServes },
 		"usage":       findings.Usage,
@@ -97,14 +98,6 @@ func elapsed(start, end *timestamppb.Timestamp) string {
 	return duration(cmp.Or(end, timestamppb.Now()).AsTime().Sub(start.AsTime()))
 }
 
-// slotFailure is the argument of the template "failure", which shows nothing for nil.
-func slotFailure(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
-	if f == nil {
-		return nil
-	}
-	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
-}
-
 func count(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -134,7 +127,7 @@ func command(verb string, args ...string) string {
 	words := []string{"provisionr", verb}
 	for _, arg := range args {
 		if !shellSafe.MatchString(arg) {
-			arg = "'" + strings.ReplaceAll(plainText(arg), "'", `'\''`) + "'"
+			arg = text.ShellQuote(plainText(arg))
 		}
 		words = append(words, arg)
 	}

@@ -3,6 +3,7 @@ package poolview
 import (
 	"fmt"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -21,13 +22,13 @@ func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provis
 		case this.GetProven():
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN, "was proven on all machines")
 		case g >= current && halted != "":
-			out.Failure = FailureOf(p.GetRollout().GetFailed(), p.GetRollout().GetFailure())
+			out.Failure = findings.OnSlot(p.GetRollout().GetFailed(), p.GetRollout().GetFailure())
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_HALTED, "is halted: %s", halted)
 		case g >= current:
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PENDING, "is being rolled out")
 		case next.GetUndo() != nil:
 			undo := next.GetUndo()
-			out.EndedBy, out.Failure = g+1, FailureOf(undo.GetSlot(), undo.GetFailure())
+			out.EndedBy, out.Failure = g+1, findings.OnSlot(undo.GetSlot(), undo.GetFailure())
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, "was rolled back to generation %d: %s", undo.GetTo(), undo.GetReason())
 		case this == nil || next == nil:
 			out.EndedBy = g + 1
@@ -38,14 +39,6 @@ func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provis
 				"was superseded by generation %d, from %s, before it was proven on all machines", g+1, next.GetCaller().GetName())
 		}
 	}
-}
-
-// FailureOf pairs a failure with its slot. It returns nil if there is no failure.
-func FailureOf(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
-	if f == nil {
-		return nil
-	}
-	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
 }
 
 // Await tells those who wait for a generation whether the pool is ready with it. If not, it returns why, and whether waiting is

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 )
@@ -110,7 +111,7 @@ func shellQuote(command []string) string {
 	words := make([]string, len(command))
 	for i, word := range command {
 		if word == "" || strings.ContainsAny(word, " \t\n\"'\\$`;&|<>()*?[]#~!{}") {
-			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+			word = text.ShellQuote(word)
 		}
 		words[i] = word
 	}

@@ -35,7 +35,7 @@ type Agents interface {
 // Actor makes changes through the API on behalf of a caller. Calls are idempotent by request id.
 type Actor interface {
 	Scale(ctx context.Context, who *provisionrv1.Caller, requestID, pool string, size uint32) error
-	// Apply returns the names of the manifest's pools.
+	// Apply returns the generation of each of the manifest's pools.
 	Apply(ctx context.Context, who *provisionrv1.Caller, requestID, manifest string) (generations map[string]uint64, err error)
 	Remove(ctx context.Context, who *provisionrv1.Caller, requestID, machine string) error
 }

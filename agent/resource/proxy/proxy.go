@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -84,7 +85,7 @@ func exports(vars []string) string {
 	var b strings.Builder
 	for _, v := range vars {
 		name, value, _ := strings.Cut(v, "=")
-		b.WriteString("export " + name + "='" + strings.ReplaceAll(value, "'", `'\''`) + "'\n")
+		b.WriteString("export " + name + "=" + text.ShellQuote(value) + "\n")
 	}
 	return b.String()
 }

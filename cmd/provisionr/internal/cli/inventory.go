@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 func newInventory(o *options) *cobra.Command {
@@ -65,7 +66,7 @@ func (h sshHost) ansibleVariables(sshConfig string) map[string]any {
 	spec, labels := h.machine.GetSpec(), map[string]string{}
 	maps.Copy(labels, h.pool.GetMetadata().GetLabels())
 	return map[string]any{
-		"ansible_host": spec.GetFqdn(), "ansible_ssh_common_args": "-F " + shellQuote(sshConfig),
+		"ansible_host": spec.GetFqdn(), "ansible_ssh_common_args": "-F " + text.ShellQuote(sshConfig),
 		"provisionr_id": h.machine.GetMetadata().GetName(), "provisionr_pool": spec.GetPool(), "provisionr_index": spec.GetIndex(),
 		"provisionr_provider": spec.GetProvider(), "provisionr_address": h.address, "provisionr_labels": labels,
 	}

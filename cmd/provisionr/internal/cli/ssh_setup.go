@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 // sshRefreshEvery is how old the list of hosts may be when ssh connects.
@@ -103,7 +104,7 @@ func setUpSSH(ctx context.Context, c *client, vpn bool) (string, []sshHost, erro
 	files := map[string]string{
 		"config": fmt.Sprintf("Match originalhost *.%s exec \"sh '%s/refresh'\"\nMatch all\nInclude \"%[2]s/hosts\"\n", clean(strings.Join(found.GetDomains(), ",*.")), dir),
 		"refresh": fmt.Sprintf("[ \"$(date +%%s)\" -lt %d ] || PROVISIONR_CONFIG=%s %s --context %s ssh setup --vpn=%t\n",
-			time.Now().Add(sshRefreshEvery).Unix(), shellQuote(contextFile), shellQuote(self), shellQuote(c.context.Name), vpn),
+			time.Now().Add(sshRefreshEvery).Unix(), text.ShellQuote(contextFile), text.ShellQuote(self), text.ShellQuote(c.context.Name), vpn),
 		"hosts":       hostBlocks(hosts, dir, principals != nil, c.context.Path(c.context.SSHKey)),
 		"known_hosts": strings.Join(append(known, hostKeyLines(hosts)...), "\n") + "\n",
 	}
@@ -130,8 +131,6 @@ func lockDirectory(dir string) (*os.File, error) {
 	}
 	return file, nil
 }
-
-func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // sshHosts lists the machines that have joined and are not leaving. While a slot has two, the older one still has the name.
 func sshHosts(ctx context.Context, c *client, principals []string, vpn bool) ([]sshHost, error) {
