@@ -11,7 +11,7 @@ GOARCH   := $(shell go env GOARCH)
 TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
 
 # Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them.
-export GOFLAGS ?= -trimpath
+export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 export CGO_ENABLED := 0
 test-race test-all-race: CGO_ENABLED := 1
 
