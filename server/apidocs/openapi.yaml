@@ -4,7 +4,7 @@ info:
   description: |-
     Any server of a cluster answers any call. Authenticate with a bearer token from `provisionr token create`, or with a client certificate.
 
-    Bodies are protocol buffers in JSON: 64-bit numbers are strings, durations are seconds such as "90s", and null means the same as a missing field. Schemas named ...Input, and request bodies, state the rules for single fields. The server also checks rules between fields and objects.
+    Bodies are protocol buffers in JSON: 64-bit numbers are strings, durations are seconds such as "90s", and null means the same as a missing field. As in a manifest, a pool without size keeps its size, and an empty list is refused where it would allow everything. Schemas named ...Input, and request bodies, state the rules for single fields. The server also checks rules between fields and objects.
   title: Provisionr API
   version: v1
 security:
@@ -5664,8 +5664,13 @@ components:
       description: FieldChange is a change to one spec field, identified by its path in the manifest.
       properties:
         after:
+          description: The whole value after the change.
           type: string
         before:
+          description: The whole value before the change. A list's items are joined with commas; a list of objects shows its order by their names.
+          type: string
+        diff:
+          description: 'For a text of several lines or a long list: the hunks of a unified diff. A list has one item per line.'
           type: string
         path:
           type: string
@@ -5673,6 +5678,7 @@ components:
         - path
         - before
         - after
+        - diff
       type: object
     File:
       description: File is a regular file, a directory, a symbolic link, or a path that must not exist.
@@ -9779,7 +9785,7 @@ components:
           $ref: '#/components/schemas/Jobs'
           description: How to tell that a machine is running a job, or has served its only one.
         keepSize:
-          description: Set in an API request to keep the pool's current size; otherwise a size of 0 empties the pool. The CLI sets it when a manifest omits size. It is never stored.
+          description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
           type: boolean
         locale:
           description: 'The locale, for example C.UTF-8 or de_DE.UTF-8. It is generated if missing. Default: the image''s setting.'
@@ -10026,7 +10032,7 @@ components:
             - type: "null"
           description: How to tell that a machine is running a job, or has served its only one.
         keepSize:
-          description: Set in an API request to keep the pool's current size; otherwise a size of 0 empties the pool. The CLI sets it when a manifest omits size. It is never stored.
+          description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
           type:
             - boolean
             - "null"

@@ -6,7 +6,7 @@ info:
   description: |-
     Any server of a cluster answers any call. Authenticate with a bearer token from `provisionr token create`, or with a client certificate.
 
-    Bodies are protocol buffers in JSON: 64-bit numbers are strings, durations are seconds such as "90s", and null means the same as a missing field. Schemas named ...Input, and request bodies, state the rules for single fields. The server also checks rules between fields and objects.
+    Bodies are protocol buffers in JSON: 64-bit numbers are strings, durations are seconds such as "90s", and null means the same as a missing field. As in a manifest, a pool without size keeps its size, and an empty list is refused where it would allow everything. Schemas named ...Input, and request bodies, state the rules for single fields. The server also checks rules between fields and objects.
 security:
   - token: []
 components:

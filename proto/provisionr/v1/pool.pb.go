@@ -765,8 +765,8 @@ type PoolSpec struct {
 	Records []*StaticRecord `protobuf:"bytes,52,rep,name=records,proto3" json:"records,omitempty"`
 	// Services to publish as SRV records (RFC 2782) that point to the ready machines, for example _zookeeper._tcp.zk.
 	Endpoints []*PoolEndpoint `protobuf:"bytes,53,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	// Set in an API request to keep the pool's current size; otherwise a size of 0 empties the pool. The CLI sets it when a
-	// manifest omits size. It is never stored.
+	// Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML
+	// or JSON omits size. It is never stored.
 	KeepSize bool `protobuf:"varint,54,opt,name=keep_size,json=keepSize,proto3" json:"keep_size,omitempty"`
 	// How changes reach the machines: waves, maintenance windows and failure handling.
 	Rollout *RolloutPolicy `protobuf:"bytes,55,opt,name=rollout,proto3" json:"rollout,omitempty"`
