@@ -11194,7 +11194,7 @@ components:
             - "null"
       type: object
     Revision:
-      description: Revision is a pool's spec at one generation. The latest 20 are kept, plus any that machines still use.
+      description: Revision is a pool's spec at one generation. The latest 20 are kept, not counting resizes, plus any that machines or an undo need.
       properties:
         at:
           description: When the generation was committed.
@@ -11210,6 +11210,16 @@ components:
         proven:
           description: True if the generation was proven on all of the pool's machines.
           type: boolean
+        resizes:
+          description: How many of the generations that follow only changed the size, and are not kept.
+          pattern: ^-?[0-9]+$
+          type: string
+        secrets:
+          additionalProperties:
+            pattern: ^-?[0-9]+$
+            type: string
+          description: The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
+          type: object
         spec:
           $ref: '#/components/schemas/PoolSpec'
         undo:
@@ -11219,6 +11229,8 @@ components:
         - pool
         - generation
         - proven
+        - secrets
+        - resizes
       type: object
     RevisionInfo:
       description: RevisionInfo is one generation of a pool.
@@ -11233,7 +11245,7 @@ components:
         caller:
           $ref: '#/components/schemas/Caller'
         changes:
-          description: The spec fields that differ from the previous generation, for example files. Empty for the oldest stored generation.
+          description: The spec fields that differ from the previous generation, for example files, and "secret NAME" for a secret's value. Empty for the oldest stored generation.
           items:
             type: string
           type: array
@@ -11261,7 +11273,7 @@ components:
       type: object
     RevisionInput:
       additionalProperties: false
-      description: Revision is a pool's spec at one generation. The latest 20 are kept, plus any that machines still use.
+      description: Revision is a pool's spec at one generation. The latest 20 are kept, not counting resizes, plus any that machines or an undo need.
       properties:
         at:
           description: When the generation was committed.
@@ -11287,6 +11299,23 @@ components:
           description: True if the generation was proven on all of the pool's machines.
           type:
             - boolean
+            - "null"
+        resizes:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: How many of the generations that follow only changed the size, and are not kept.
+        secrets:
+          additionalProperties:
+            anyOf:
+              - pattern: ^-?[0-9]+$
+                type: string
+              - type: integer
+          description: The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
+          type:
+            - object
             - "null"
         spec:
           anyOf:
@@ -11660,6 +11689,11 @@ components:
           type: integer
         caller:
           $ref: '#/components/schemas/Caller'
+        changes:
+          description: 'What differs from the last earlier generation that was proven: spec fields such as "files", and "secret NAME" for a value.'
+          items:
+            type: string
+          type: array
         done:
           description: The number of machines on which the current generation is proven.
           format: int64
@@ -11737,6 +11771,7 @@ components:
         - machines
         - asks
         - available
+        - changes
       type: object
     RolloutWait:
       description: RolloutWait is the leader's reason for holding a change back.
@@ -12316,6 +12351,11 @@ components:
           contentEncoding: base64
           description: The value, encrypted with the cluster's data key. Never leaves the servers.
           type: string
+        earlier:
+          description: Earlier values that revisions of pools still use, oldest first.
+          items:
+            $ref: '#/components/schemas/Secret'
+          type: array
         keyVersion:
           description: The version of the data key that encrypted the value.
           pattern: ^-?[0-9]+$
@@ -12330,6 +12370,7 @@ components:
         - revision
         - ciphertext
         - keyVersion
+        - earlier
       type: object
     SecretInfo:
       description: SecretInfo describes a secret without revealing its value.
@@ -12357,6 +12398,13 @@ components:
           description: The value, encrypted with the cluster's data key. Never leaves the servers.
           type:
             - string
+            - "null"
+        earlier:
+          description: Earlier values that revisions of pools still use, oldest first.
+          items:
+            $ref: '#/components/schemas/SecretInput'
+          type:
+            - array
             - "null"
         keyVersion:
           anyOf:
@@ -15201,8 +15249,15 @@ components:
     WriteResponse:
       description: WriteResponse reports the version at which a write was committed.
       properties:
+        rollouts:
+          description: 'After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.'
+          items:
+            $ref: '#/components/schemas/RolloutStatus'
+          type: array
         version:
           $ref: '#/components/schemas/Version'
+      required:
+        - rollouts
       type: object
     Zone:
       description: Zone is a DNS domain for which the servers are authoritative.

@@ -3841,7 +3841,7 @@ type PoolComponent struct {
 	OsPolicy    *OsPolicy     `protobuf:"bytes,22,opt,name=os_policy,json=osPolicy,proto3" json:"os_policy,omitempty"`
 	// Named sets of additional proofs.
 	Profiles []string `protobuf:"bytes,23,rep,name=profiles,proto3" json:"profiles,omitempty"`
-	// The current revisions of the secrets that files and templates use.
+	// The revisions of the secrets that files and templates use.
 	Secrets              []*SecretRef `protobuf:"bytes,24,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	Roles                []string     `protobuf:"bytes,25,rep,name=roles,proto3" json:"roles,omitempty"`
 	Checks               []*Check     `protobuf:"bytes,26,rep,name=checks,proto3" json:"checks,omitempty"`

@@ -500,7 +500,7 @@ func (x *Initialization) GetCompleted() *timestamppb.Timestamp {
 	return nil
 }
 
-// Revision is a pool's spec at one generation. The latest 20 are kept, plus any that machines still use.
+// Revision is a pool's spec at one generation. The latest 20 are kept, not counting resizes, plus any that machines or an undo need.
 type Revision struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -512,7 +512,11 @@ type Revision struct {
 	// True if the generation was proven on all of the pool's machines.
 	Proven bool `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
 	// Set if this generation rolls the previous one back.
-	Undo          *Undo `protobuf:"bytes,7,opt,name=undo,proto3" json:"undo,omitempty"`
+	Undo *Undo `protobuf:"bytes,7,opt,name=undo,proto3" json:"undo,omitempty"`
+	// The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
+	Secrets map[string]uint64 `protobuf:"bytes,20,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// How many of the generations that follow only changed the size, and are not kept.
+	Resizes       uint64 `protobuf:"varint,21,opt,name=resizes,proto3" json:"resizes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -594,6 +598,20 @@ func (x *Revision) GetUndo() *Undo {
 		return x.Undo
 	}
 	return nil
+}
+
+func (x *Revision) GetSecrets() map[string]uint64 {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *Revision) GetResizes() uint64 {
+	if x != nil {
+		return x.Resizes
+	}
+	return 0
 }
 
 // Undo says why a generation was rolled back.
@@ -2136,7 +2154,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
 	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
-	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\x8d\x02\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xaf\x03\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -2146,7 +2164,12 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12-\n" +
 	"\x06caller\x18\x05 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12\x16\n" +
 	"\x06proven\x18\x06 \x01(\bR\x06proven\x12-\n" +
-	"\x04undo\x18\a \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\"t\n" +
+	"\x04undo\x18\a \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\x12D\n" +
+	"\asecrets\x18\x14 \x03(\v2$.provisionr.v1.Revision.SecretsEntryB\x04\xb0\xed\x18\x06R\asecrets\x12\x1e\n" +
+	"\aresizes\x18\x15 \x01(\x04B\x04\xb0\xed\x18\x06R\aresizes\x1a:\n" +
+	"\fSecretsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"t\n" +
 	"\x04Undo\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
@@ -2325,7 +2348,7 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
 	(*Pool)(nil),                  // 1: provisionr.v1.Pool
@@ -2346,100 +2369,102 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*VerifyPolicy)(nil),          // 16: provisionr.v1.VerifyPolicy
 	(*PoolStatus)(nil),            // 17: provisionr.v1.PoolStatus
 	(*SlotFailure)(nil),           // 18: provisionr.v1.SlotFailure
-	nil,                           // 19: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 20: provisionr.v1.PoolSpec.SysctlEntry
-	(*Metadata)(nil),              // 21: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 22: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*Failure)(nil),               // 24: provisionr.v1.Failure
-	(*Caller)(nil),                // 25: provisionr.v1.Caller
-	(*Repository)(nil),            // 26: provisionr.v1.Repository
-	(*Package)(nil),               // 27: provisionr.v1.Package
-	(*File)(nil),                  // 28: provisionr.v1.File
-	(*UserAccount)(nil),           // 29: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 30: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 31: provisionr.v1.Firewall
-	(*Service)(nil),               // 32: provisionr.v1.Service
-	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
-	(*Jobs)(nil),                  // 34: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 35: provisionr.v1.Scaling
-	(*Download)(nil),              // 36: provisionr.v1.Download
-	(*Group)(nil),                 // 37: provisionr.v1.Group
-	(*Ssh)(nil),                   // 38: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 39: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 40: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 41: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 42: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 43: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 44: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 45: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 46: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 47: provisionr.v1.Check
+	nil,                           // 19: provisionr.v1.Revision.SecretsEntry
+	nil,                           // 20: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 21: provisionr.v1.PoolSpec.SysctlEntry
+	(*Metadata)(nil),              // 22: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 23: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*Failure)(nil),               // 25: provisionr.v1.Failure
+	(*Caller)(nil),                // 26: provisionr.v1.Caller
+	(*Repository)(nil),            // 27: provisionr.v1.Repository
+	(*Package)(nil),               // 28: provisionr.v1.Package
+	(*File)(nil),                  // 29: provisionr.v1.File
+	(*UserAccount)(nil),           // 30: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 31: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 32: provisionr.v1.Firewall
+	(*Service)(nil),               // 33: provisionr.v1.Service
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
+	(*Jobs)(nil),                  // 35: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 36: provisionr.v1.Scaling
+	(*Download)(nil),              // 37: provisionr.v1.Download
+	(*Group)(nil),                 // 38: provisionr.v1.Group
+	(*Ssh)(nil),                   // 39: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 40: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 41: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 42: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 43: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 44: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 45: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 46: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 47: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 48: provisionr.v1.Check
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	21, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	22, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
 	7,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
 	4,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
 	17, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
 	2,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	22, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	23, // 6: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	24, // 7: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	23, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	24, // 6: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	25, // 7: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
 	3,  // 8: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
 	0,  // 9: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	23, // 10: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	23, // 11: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	23, // 12: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	24, // 10: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	24, // 11: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	24, // 12: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
 	7,  // 13: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	23, // 14: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	25, // 15: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	24, // 14: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	26, // 15: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
 	6,  // 16: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
-	24, // 17: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	9,  // 18: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	10, // 19: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	12, // 20: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	13, // 21: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	26, // 22: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	27, // 23: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	28, // 24: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	29, // 25: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	30, // 26: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	31, // 27: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	32, // 28: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	19, // 29: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	14, // 30: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	33, // 31: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	33, // 32: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	34, // 33: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	35, // 34: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	15, // 35: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	16, // 36: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	36, // 37: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	37, // 38: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	38, // 39: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	20, // 40: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	39, // 41: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	40, // 42: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	41, // 43: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	42, // 44: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	43, // 45: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	44, // 46: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	45, // 47: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	8,  // 48: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	46, // 49: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	47, // 50: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	11, // 51: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	11, // 52: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	33, // 53: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	33, // 54: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	33, // 55: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	18, // 56: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	24, // 57: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	19, // 17: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
+	25, // 18: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	9,  // 19: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	10, // 20: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	12, // 21: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	13, // 22: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	27, // 23: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	28, // 24: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	29, // 25: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	30, // 26: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	31, // 27: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	32, // 28: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	33, // 29: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	20, // 30: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	14, // 31: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	34, // 32: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	34, // 33: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	35, // 34: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	36, // 35: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	15, // 36: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	16, // 37: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	37, // 38: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	38, // 39: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	39, // 40: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	21, // 41: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	40, // 42: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	41, // 43: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	42, // 44: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	43, // 45: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	44, // 46: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	45, // 47: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	46, // 48: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	8,  // 49: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	47, // 50: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	48, // 51: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	11, // 52: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	11, // 53: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	34, // 54: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	34, // 55: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	34, // 56: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	18, // 57: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	25, // 58: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -2463,7 +2488,7 @@ func file_provisionr_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

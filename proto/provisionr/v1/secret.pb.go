@@ -30,7 +30,9 @@ type Secret struct {
 	// The value, encrypted with the cluster's data key. Never leaves the servers.
 	Ciphertext []byte `protobuf:"bytes,3,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
 	// The version of the data key that encrypted the value.
-	KeyVersion    uint64 `protobuf:"varint,4,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
+	KeyVersion uint64 `protobuf:"varint,4,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
+	// Earlier values that revisions of pools still use, oldest first.
+	Earlier       []*Secret `protobuf:"bytes,5,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,11 +95,18 @@ func (x *Secret) GetKeyVersion() uint64 {
 	return 0
 }
 
+func (x *Secret) GetEarlier() []*Secret {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
 var File_provisionr_v1_secret_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x18provisionr/v1/meta.proto\"\x9a\x01\n" +
+	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x18provisionr/v1/meta.proto\"\xd1\x01\n" +
 	"\x06Secret\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1e\n" +
@@ -105,7 +114,8 @@ const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"ciphertext\x18\x03 \x01(\fR\n" +
 	"ciphertext\x12\x1f\n" +
 	"\vkey_version\x18\x04 \x01(\x04R\n" +
-	"keyVersionBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"keyVersion\x125\n" +
+	"\aearlier\x18\x05 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\aearlierBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_secret_proto_rawDescOnce sync.Once
@@ -126,11 +136,12 @@ var file_provisionr_v1_secret_proto_goTypes = []any{
 }
 var file_provisionr_v1_secret_proto_depIdxs = []int32{
 	1, // 0: provisionr.v1.Secret.metadata:type_name -> provisionr.v1.Metadata
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	0, // 1: provisionr.v1.Secret.earlier:type_name -> provisionr.v1.Secret
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_secret_proto_init() }

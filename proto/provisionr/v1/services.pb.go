@@ -1535,8 +1535,10 @@ func (x *ScalePoolRequest) GetRequestId() string {
 
 // WriteResponse reports the version at which a write was committed.
 type WriteResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.
+	Rollouts      []*RolloutStatus `protobuf:"bytes,10,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1574,6 +1576,13 @@ func (*WriteResponse) Descriptor() ([]byte, []int) {
 func (x *WriteResponse) GetVersion() *Version {
 	if x != nil {
 		return x.Version
+	}
+	return nil
+}
+
+func (x *WriteResponse) GetRollouts() []*RolloutStatus {
+	if x != nil {
+		return x.Rollouts
 	}
 	return nil
 }
@@ -1983,7 +1992,9 @@ type RolloutStatus struct {
 	// The failure that halts or holds the rollout, if any.
 	Failure *SlotFailure `protobuf:"bytes,19,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The number of machines that are ready, whichever generation they run.
-	Available     uint32 `protobuf:"varint,20,opt,name=available,proto3" json:"available,omitempty"`
+	Available uint32 `protobuf:"varint,20,opt,name=available,proto3" json:"available,omitempty"`
+	// What differs from the last earlier generation that was proven: spec fields such as "files", and "secret NAME" for a value.
+	Changes       []string `protobuf:"bytes,30,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2156,6 +2167,13 @@ func (x *RolloutStatus) GetAvailable() uint32 {
 		return x.Available
 	}
 	return 0
+}
+
+func (x *RolloutStatus) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
 }
 
 // GenerationOutcome is what has become of one generation. Later generations that change nothing on machines, such as a resize,
@@ -2923,7 +2941,8 @@ type RevisionInfo struct {
 	Generation uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	At         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	Caller     *Caller                `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
-	// The spec fields that differ from the previous generation, for example files. Empty for the oldest stored generation.
+	// The spec fields that differ from the previous generation, for example files, and "secret NAME" for a secret's value.
+	// Empty for the oldest stored generation.
 	Changes []string `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The latest earlier generation with the same spec apart from size, as happens after an undo.
 	As uint64 `protobuf:"varint,5,opt,name=as,proto3" json:"as,omitempty"`
@@ -10094,9 +10113,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\x04size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"A\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"{\n" +
 	"\rWriteResponse\x120\n" +
-	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"e\n" +
+	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x128\n" +
+	"\brollouts\x18\n" +
+	" \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\"e\n" +
 	"\x11ListProofsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\\\n" +
@@ -10124,7 +10145,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\xea\x05\n" +
+	"generation\"\x84\x06\n" +
 	"\rRolloutStatus\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -10149,7 +10170,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aoutcome\x18\x11 \x01(\v2 .provisionr.v1.GenerationOutcomeR\aoutcome\x12'\n" +
 	"\x04undo\x18\x12 \x01(\v2\x13.provisionr.v1.UndoR\x04undo\x124\n" +
 	"\afailure\x18\x13 \x01(\v2\x1a.provisionr.v1.SlotFailureR\afailure\x12\x1c\n" +
-	"\tavailable\x18\x14 \x01(\rR\tavailable\"\xd1\x01\n" +
+	"\tavailable\x18\x14 \x01(\rR\tavailable\x12\x18\n" +
+	"\achanges\x18\x1e \x03(\tR\achanges\"\xd1\x01\n" +
 	"\x11GenerationOutcome\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -11096,310 +11118,311 @@ var file_provisionr_v1_services_proto_depIdxs = []int32{
 	157, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
 	154, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
 	155, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	157, // 27: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 28: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	159, // 29: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	156, // 30: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	155, // 31: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	157, // 32: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	29,  // 33: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	155, // 34: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	157, // 35: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	160, // 36: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	161, // 37: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	31,  // 38: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	32,  // 39: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	155, // 40: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	160, // 41: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	30,  // 42: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	162, // 43: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	163, // 44: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
-	0,   // 45: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	163, // 46: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	160, // 47: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	160, // 48: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	164, // 49: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	155, // 50: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	7,   // 51: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	155, // 52: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	157, // 53: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	41,  // 54: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	155, // 55: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	160, // 56: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	161, // 57: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	162, // 58: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	157, // 59: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	8,   // 60: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	155, // 61: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	154, // 62: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	155, // 63: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	156, // 64: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	157, // 65: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 66: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	156, // 67: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	155, // 68: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	157, // 69: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	56,  // 70: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	160, // 71: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	154, // 72: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	61,  // 73: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	31,  // 74: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	155, // 75: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	160, // 76: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	157, // 77: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	67,  // 78: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	155, // 79: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	160, // 80: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	74,  // 81: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	155, // 82: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	155, // 83: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	165, // 84: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	157, // 85: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 86: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	155, // 87: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	167, // 88: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	155, // 89: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	168, // 90: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	155, // 91: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	157, // 92: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	169, // 93: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	157, // 94: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	85,  // 95: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	155, // 96: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	170, // 97: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	155, // 98: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	157, // 99: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	171, // 100: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	155, // 101: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	157, // 102: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	93,  // 103: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	155, // 104: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	172, // 105: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	157, // 106: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	98,  // 107: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	155, // 108: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	173, // 109: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	160, // 110: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	152, // 111: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	174, // 112: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	157, // 113: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	174, // 114: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	155, // 115: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	154, // 116: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	157, // 117: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	175, // 118: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	176, // 119: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	155, // 120: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	153, // 121: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	113, // 122: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	155, // 123: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	160, // 124: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	160, // 125: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	160, // 126: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	177, // 127: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	157, // 128: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	178, // 129: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	155, // 130: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	161, // 131: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	122, // 132: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	160, // 133: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	160, // 134: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	154, // 135: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	160, // 136: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	179, // 137: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	160, // 138: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	161, // 139: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	180, // 140: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	160, // 141: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	154, // 142: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	160, // 143: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	181, // 144: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	154, // 145: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	182, // 146: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	183, // 147: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	154, // 148: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	182, // 149: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	5,   // 150: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	9,   // 151: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	1,   // 152: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	17,  // 153: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	19,  // 154: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	20,  // 155: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	21,  // 156: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	23,  // 157: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	24,  // 158: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	11,  // 159: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	14,  // 160: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	26,  // 161: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	28,  // 162: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	33,  // 163: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	34,  // 164: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	35,  // 165: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	37,  // 166: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	39,  // 167: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	42,  // 168: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	52,  // 169: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	54,  // 170: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	54,  // 171: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	57,  // 172: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	58,  // 173: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	50,  // 174: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	44,  // 175: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 176: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 177: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	48,  // 178: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	54,  // 179: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	54,  // 180: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	63,  // 181: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	75,  // 182: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	75,  // 183: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	75,  // 184: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	80,  // 185: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	80,  // 186: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	80,  // 187: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	79,  // 188: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	70,  // 189: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	72,  // 190: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	83,  // 191: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	81,  // 192: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	82,  // 193: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	65,  // 194: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	68,  // 195: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	69,  // 196: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	75,  // 197: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	87,  // 198: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	89,  // 199: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	79,  // 200: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	91,  // 201: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	94,  // 202: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	95,  // 203: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	96,  // 204: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	80,  // 205: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	99,  // 206: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	100, // 207: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	102, // 208: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	104, // 209: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	105, // 210: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	107, // 211: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	108, // 212: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	109, // 213: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	109, // 214: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	111, // 215: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	120, // 216: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	127, // 217: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	129, // 218: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	131, // 219: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	123, // 220: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	125, // 221: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	132, // 222: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	133, // 223: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	116, // 224: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	118, // 225: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	114, // 226: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	142, // 227: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	144, // 228: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	145, // 229: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	137, // 230: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	138, // 231: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	140, // 232: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	147, // 233: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	149, // 234: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	150, // 235: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	134, // 236: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	136, // 237: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	6,   // 238: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	10,  // 239: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 240: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	18,  // 241: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	158, // 242: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	22,  // 243: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	22,  // 244: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	25,  // 245: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	25,  // 246: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	12,  // 247: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	15,  // 248: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	27,  // 249: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	29,  // 250: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 251: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 252: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 253: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 254: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	40,  // 255: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 256: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	53,  // 257: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	156, // 258: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	55,  // 259: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	22,  // 260: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	59,  // 261: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	51,  // 262: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	45,  // 263: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	22,  // 264: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 265: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	49,  // 266: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	60,  // 267: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	62,  // 268: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	64,  // 269: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	76,  // 270: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	77,  // 271: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	78,  // 272: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	166, // 273: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	167, // 274: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	168, // 275: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	22,  // 276: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	71,  // 277: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	73,  // 278: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	84,  // 279: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	22,  // 280: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	22,  // 281: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	66,  // 282: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	22,  // 283: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	22,  // 284: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	86,  // 285: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	88,  // 286: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	90,  // 287: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	22,  // 288: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	92,  // 289: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	22,  // 290: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	22,  // 291: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	97,  // 292: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	173, // 293: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	22,  // 294: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	101, // 295: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	103, // 296: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	174, // 297: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	106, // 298: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	174, // 299: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	174, // 300: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	110, // 301: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	176, // 302: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	112, // 303: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	121, // 304: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	128, // 305: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	130, // 306: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	22,  // 307: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	124, // 308: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	126, // 309: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	133, // 310: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	22,  // 311: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	117, // 312: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	119, // 313: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	115, // 314: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	143, // 315: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	22,  // 316: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	146, // 317: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	22,  // 318: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	139, // 319: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	141, // 320: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	148, // 321: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	151, // 322: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	22,  // 323: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	135, // 324: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	22,  // 325: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	238, // [238:326] is the sub-list for method output_type
-	150, // [150:238] is the sub-list for method input_type
-	150, // [150:150] is the sub-list for extension type_name
-	150, // [150:150] is the sub-list for extension extendee
-	0,   // [0:150] is the sub-list for field type_name
+	29,  // 27: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	157, // 28: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 29: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	159, // 30: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	156, // 31: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	155, // 32: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	157, // 33: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	29,  // 34: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	155, // 35: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	157, // 36: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	160, // 37: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	161, // 38: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	31,  // 39: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	32,  // 40: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	155, // 41: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	160, // 42: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	30,  // 43: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
+	162, // 44: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	163, // 45: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	0,   // 46: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
+	163, // 47: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	160, // 48: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	160, // 49: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	164, // 50: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	155, // 51: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	7,   // 52: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	155, // 53: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	157, // 54: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	41,  // 55: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	155, // 56: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	160, // 57: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	161, // 58: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	162, // 59: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	157, // 60: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	8,   // 61: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	155, // 62: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	154, // 63: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	155, // 64: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	156, // 65: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	157, // 66: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	154, // 67: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	156, // 68: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	155, // 69: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	157, // 70: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	56,  // 71: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	160, // 72: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	154, // 73: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	61,  // 74: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	31,  // 75: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	155, // 76: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	160, // 77: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	157, // 78: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	67,  // 79: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	155, // 80: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	160, // 81: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	74,  // 82: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	155, // 83: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	155, // 84: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	165, // 85: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	157, // 86: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	166, // 87: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	155, // 88: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	167, // 89: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	155, // 90: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	168, // 91: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	155, // 92: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	157, // 93: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	169, // 94: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	157, // 95: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	85,  // 96: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	155, // 97: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	170, // 98: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	155, // 99: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	157, // 100: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	171, // 101: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	155, // 102: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	157, // 103: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	93,  // 104: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	155, // 105: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	172, // 106: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	157, // 107: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	98,  // 108: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	155, // 109: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	173, // 110: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	160, // 111: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	152, // 112: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	174, // 113: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	157, // 114: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	174, // 115: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	155, // 116: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	154, // 117: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	157, // 118: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	175, // 119: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	176, // 120: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	155, // 121: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	153, // 122: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	113, // 123: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	155, // 124: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	160, // 125: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	160, // 126: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	160, // 127: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	177, // 128: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	157, // 129: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	178, // 130: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	155, // 131: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	161, // 132: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	122, // 133: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	160, // 134: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	160, // 135: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	154, // 136: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	160, // 137: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	179, // 138: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	160, // 139: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	161, // 140: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	180, // 141: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	160, // 142: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	154, // 143: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	160, // 144: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	181, // 145: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	154, // 146: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	182, // 147: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	183, // 148: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	154, // 149: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	182, // 150: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	5,   // 151: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	9,   // 152: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	1,   // 153: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	17,  // 154: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	19,  // 155: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	20,  // 156: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	21,  // 157: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	23,  // 158: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	24,  // 159: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	11,  // 160: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	14,  // 161: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	26,  // 162: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	28,  // 163: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	33,  // 164: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	34,  // 165: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	35,  // 166: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	37,  // 167: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	39,  // 168: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	42,  // 169: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	52,  // 170: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	54,  // 171: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	54,  // 172: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	57,  // 173: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	58,  // 174: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	50,  // 175: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	44,  // 176: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	46,  // 177: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	47,  // 178: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	48,  // 179: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	54,  // 180: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	54,  // 181: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	63,  // 182: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	75,  // 183: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	75,  // 184: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	75,  // 185: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	80,  // 186: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	80,  // 187: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	80,  // 188: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	79,  // 189: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	70,  // 190: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	72,  // 191: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	83,  // 192: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	81,  // 193: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	82,  // 194: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	65,  // 195: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	68,  // 196: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	69,  // 197: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	75,  // 198: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	87,  // 199: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	89,  // 200: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	79,  // 201: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	91,  // 202: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	94,  // 203: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	95,  // 204: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	96,  // 205: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	80,  // 206: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	99,  // 207: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	100, // 208: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	102, // 209: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	104, // 210: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	105, // 211: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	107, // 212: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	108, // 213: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	109, // 214: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	109, // 215: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	111, // 216: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	120, // 217: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	127, // 218: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	129, // 219: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	131, // 220: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	123, // 221: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	125, // 222: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	132, // 223: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	133, // 224: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	116, // 225: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	118, // 226: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	114, // 227: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	142, // 228: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	144, // 229: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	145, // 230: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	137, // 231: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	138, // 232: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	140, // 233: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	147, // 234: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	149, // 235: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	150, // 236: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	134, // 237: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	136, // 238: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	6,   // 239: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	10,  // 240: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 241: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	18,  // 242: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	158, // 243: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	22,  // 244: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	22,  // 245: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	25,  // 246: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	25,  // 247: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	12,  // 248: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	15,  // 249: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	27,  // 250: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	29,  // 251: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	36,  // 252: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 253: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 254: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 255: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	40,  // 256: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	43,  // 257: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	53,  // 258: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	156, // 259: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	55,  // 260: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	22,  // 261: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	59,  // 262: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	51,  // 263: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	45,  // 264: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	22,  // 265: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	36,  // 266: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	49,  // 267: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	60,  // 268: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	62,  // 269: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	64,  // 270: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	76,  // 271: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	77,  // 272: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	78,  // 273: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	166, // 274: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	167, // 275: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	168, // 276: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	22,  // 277: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	71,  // 278: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	73,  // 279: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	84,  // 280: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	22,  // 281: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	22,  // 282: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	66,  // 283: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	22,  // 284: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	22,  // 285: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	86,  // 286: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	88,  // 287: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	90,  // 288: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	22,  // 289: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	92,  // 290: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	22,  // 291: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	22,  // 292: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	97,  // 293: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	173, // 294: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	22,  // 295: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	101, // 296: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	103, // 297: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	174, // 298: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	106, // 299: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	174, // 300: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	174, // 301: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	110, // 302: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	176, // 303: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	112, // 304: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	121, // 305: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	128, // 306: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	130, // 307: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	22,  // 308: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	124, // 309: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	126, // 310: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	133, // 311: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	22,  // 312: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	117, // 313: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	119, // 314: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	115, // 315: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	143, // 316: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	22,  // 317: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	146, // 318: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	22,  // 319: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	139, // 320: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	141, // 321: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	148, // 322: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	151, // 323: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	22,  // 324: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	135, // 325: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	22,  // 326: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	239, // [239:327] is the sub-list for method output_type
+	151, // [151:239] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }

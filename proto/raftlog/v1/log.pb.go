@@ -3642,9 +3642,11 @@ func (x *RemoveZoneKey) GetName() string {
 
 // PutSecret creates or updates a secret. It must use the next revision and the current data key version.
 type PutSecret struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Secret        *v1.Secret             `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
-	Uid           string                 `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Secret *v1.Secret             `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
+	Uid    string                 `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	// Set if the value equals the current one. No revision is stored then, and only pools that keep an earlier value change.
+	SameValue     bool `protobuf:"varint,3,opt,name=same_value,json=sameValue,proto3" json:"same_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3691,6 +3693,13 @@ func (x *PutSecret) GetUid() string {
 		return x.Uid
 	}
 	return ""
+}
+
+func (x *PutSecret) GetSameValue() bool {
+	if x != nil {
+		return x.SameValue
+	}
+	return false
 }
 
 // BeginReboot records a reboot request. The request ends when the agent reports a new boot ID or the deadline passes.
@@ -4876,10 +4885,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"PutZoneKey\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.provisionr.v1.ZoneKeyR\x03key\"#\n" +
 	"\rRemoveZoneKey\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"L\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"q\n" +
 	"\tPutSecret\x12-\n" +
 	"\x06secret\x18\x01 \x01(\v2\x15.provisionr.v1.SecretR\x06secret\x12\x10\n" +
-	"\x03uid\x18\x02 \x01(\tR\x03uid\"\x86\x01\n" +
+	"\x03uid\x18\x02 \x01(\tR\x03uid\x12#\n" +
+	"\n" +
+	"same_value\x18\x03 \x01(\bB\x04\xb0\xed\x18\x06R\tsameValue\"\x86\x01\n" +
 	"\vBeginReboot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x16\n" +
