@@ -157,7 +157,7 @@ func (g Group) kill() error {
 // removeTree removes cgroup directories, deepest first; their files go with them.
 func removeTree(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	if removed(err) {
 		return nil
 	}
 	if err != nil {
@@ -170,7 +170,7 @@ func removeTree(dir string) error {
 			}
 		}
 	}
-	if err := unix.Rmdir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := unix.Rmdir(dir); err != nil && !removed(err) {
 		return &fs.PathError{Op: "rmdir", Path: dir, Err: err}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/server/host"
 	"github.com/provisionr/provisionr/server/provider"
@@ -69,7 +70,8 @@ func RemoveLink(name string) error {
 	if err == nil {
 		err = netlink.LinkDel(link)
 	}
-	if errors.As(err, new(netlink.LinkNotFoundError)) {
+	// ENODEV: the kernel removed it after the look-up, together with the namespace of its other end.
+	if errors.As(err, new(netlink.LinkNotFoundError)) || errors.Is(err, unix.ENODEV) {
 		return nil
 	}
 	return err
