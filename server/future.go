@@ -14,10 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// future applies objects to a private copy of the state and returns the result.
-func (s *Server) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObjects) (*state.Snapshot, error) {
+// future applies a command to a private copy of the state and returns the result.
+func (s *Server) future(caller *provisionrv1.Caller, command *raftlogv1.Command) (*state.Snapshot, error) {
 	copied := s.store.Fork()
-	command := &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: objects}}
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
 		Id: rand.Text(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Needs(command), Command: command,
 	}}})

@@ -151,11 +151,10 @@ func TestRollingUpgrade(t *testing.T) {
 func TestFuture(t *testing.T) {
 	l, _ := newLog(t, featureLevel)
 	s := &Server{store: l.store}
-	pool := func(spec *provisionrv1.PoolSpec) *raftlogv1.ApplyObjects {
+	pool := func(spec *provisionrv1.PoolSpec) *raftlogv1.Command {
 		spec.Os = &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
-		return &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{
-			Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: spec,
-		}}}}}
+		objects := []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: spec})}
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}
 	}
 	present := l.store.Read()
 	after, err := s.future(&provisionrv1.Caller{Name: "ann"}, pool(&provisionrv1.PoolSpec{Size: 2}))
@@ -172,7 +171,7 @@ func TestFuture(t *testing.T) {
 		t.Errorf("what cannot be applied: %v", err)
 	}
 	// The copies have not touched each other either.
-	l.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: pool(&provisionrv1.PoolSpec{Size: 1})}})
+	l.must(pool(&provisionrv1.PoolSpec{Size: 1}))
 	if after.Pool("web").GetSpec().GetSize() != 2 || l.store.Read().Pool("web").GetMetadata().GetGeneration() != 1 {
 		t.Error("the present has changed the copy")
 	}

@@ -109,7 +109,7 @@ func (r *object) effects(ctx context.Context, config tftypes.Value) (effects []s
 	}
 	plan, err := r.api.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
 	for _, c := range plan.GetChanges() {
-		effects = slices.Concat(effects, c.Errors, c.Losses, c.Machines, c.Interrupts, c.Warnings)
+		effects = slices.Concat(effects, c.Errors, c.Losses, c.Machines, c.Effects, c.Interrupts, c.Warnings)
 	}
 	return effects, err
 }

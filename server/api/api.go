@@ -131,8 +131,8 @@ type Config struct {
 	Adoption func(*state.Snapshot, *provisionrv1.Machine) (Adoption, error)
 	// Firewall returns the rules of a pool's security group. Default: plans omit security groups.
 	Firewall func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Network) provider.Firewall
-	// Future is the state as it would be after the caller had applied the objects. An error says why they cannot be applied.
-	Future func(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObjects) (*state.Snapshot, error)
+	// Future is the state as it would be after the caller's command. An error says why the command would be refused.
+	Future func(caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error)
 	// Preview is the desired state of a machine at a snapshot.
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.

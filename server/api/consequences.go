@@ -13,14 +13,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxLines bounds the machines that a plan names one by one.
-const maxLines = 100
-
 // action matches the start of a template action. Other programs use the same syntax, so a match is only a warning.
 var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
-// consequences describes how a pool change affects its machines. The future state determines which are removed.
-func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change) {
+// consequences describes how a pool change affects its machines, and reports whether any come or go. The future state determines which
+// are removed.
+func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change) (turnover bool) {
 	name := after.GetMetadata().GetName()
 	size, then := after.GetSpec().GetSize(), future.Pool(after.GetMetadata().GetName())
 	if then.GetSpec().GetSize() != size {
@@ -33,11 +31,11 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		}
 	}
 	respecified := before != nil && !proto.Equal(withSize(before.GetSpec(), size), after.GetSpec())
-	var replaced, deleted int
+	var created, replaced, deleted int
 	line := func(verb string, index uint32) {
 		c.Machines = append(c.Machines, fmt.Sprintf("%s %s-%d", verb, name, index))
 	}
-	var lost listing
+	lost := (*listing)(&c.Losses)
 	for index := range state.FinalNumbers(then) {
 		m := have[index]
 		var outdated string
@@ -47,6 +45,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		switch {
 		case m == nil:
 			line("create", index)
+			created++
 		case outdated != "":
 			line("replace", index)
 			lost.add("machine %s-%d is replaced, with %s: %s", name, index, disksOf(m), outdated)
@@ -59,11 +58,9 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		if state.Stays(then, index) {
 			continue
 		}
-		line("delete", index)
-		lost.add("machine %s-%d is deleted, with %s", name, index, disksOf(have[index]))
+		deleteMachine(have[index], c)
 		deleted++
 	}
-	c.Losses = append(c.Losses, lost.lines("machines")...)
 	if n := countUnkeptDisks(after, have); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("keep applies only to new machines: the disks of %d existing machines are still deleted with them, so copy their data before they are replaced", n))
 	}
@@ -95,9 +92,12 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 	if warning := meshLimitWarning(snapshot, after); warning != "" {
 		c.Warnings = append(c.Warnings, warning)
 	}
-	if n := len(c.Machines); n > maxLines {
-		c.Machines = append(c.Machines[:maxLines:maxLines], fmt.Sprintf("and %d more", n-maxLines))
-	}
+	return created+replaced+deleted > 0
+}
+
+func deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
+	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
+	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), disksOf(m)))
 }
 
 // unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.

@@ -46,9 +46,9 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 		"account ops loses 1 of 2 ssh keys",
 		"account ops is no longer an admin",
 		"account gone is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept",
-		"ssh is open to everybody, not only to 10.0.0.0/8",
 		"file /etc/motd is removed; the original, if any, is restored",
 		"time zone Europe/Berlin is removed; the original setting is restored",
+		"tcp 22 is opened to everybody",
 	}
 	if got := changes[1].Losses; !slices.Equal(got, want) || len(changes[0].Losses) != 0 {
 		t.Errorf("losses %q and %q, want %q", changes[0].Losses, got, want)

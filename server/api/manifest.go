@@ -24,6 +24,7 @@ type manifestService struct {
 const (
 	actionCreate = "create"
 	actionUpdate = "update"
+	actionDelete = "delete"
 	actionNone   = "none"
 )
 
@@ -31,6 +32,12 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
+	}
+	if (len(req.Objects) == 0) == (len(req.Deletions) == 0) {
+		return nil, errs.New(errs.Invalid, "cannot plan: give either objects or deletions")
+	}
+	if len(req.Deletions) > 0 {
+		return s.planDeletions(ctx, snapshot, req.Deletions)
 	}
 	// A plan can describe providers, networks and other pools, which not every caller may see.
 	if !auth.Sees(ctx, "") {
@@ -46,7 +53,7 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 	if err != nil {
 		return nil, err
 	}
-	changes := plan(snapshot, after, objects)
+	changes := plan(ctx, snapshot, after, objects)
 	// The changes carry the errors.
 	_ = s.ask(ctx, snapshot, objects, changes)
 	s.interrupts(ctx, snapshot, after, changes)
@@ -78,21 +85,21 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	}
 	cmd := applyObjects(snapshot, req.Objects)
 	if snapshot.FeatureLevel() >= state.LevelFailures {
-		cmd.Undo = undo
+		cmd.GetApplyObjects().Undo = undo
 	}
 	after, refused := s.Future(auth.CallerOf(ctx), cmd)
 	if refused != nil {
 		// Propose it anyway, so that a repeated request gets its original result.
 		after = snapshot
 	}
-	changes := plan(snapshot, after, objects)
+	changes := plan(ctx, snapshot, after, objects)
 	if refused == nil {
 		if err := s.ask(ctx, snapshot, objects, changes); err != nil {
 			return nil, err
 		}
 	}
 	// Propose even if nothing changes: a precondition may fail, and the request id must be remembered.
-	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: cmd}})
+	version, err := s.write(ctx, req.RequestId, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -105,13 +112,13 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 }
 
 // applyObjects is the command that applies what a manifest holds.
-func applyObjects(snapshot *state.Snapshot, objects []*provisionrv1.Object) *raftlogv1.ApplyObjects {
+func applyObjects(snapshot *state.Snapshot, objects []*provisionrv1.Object) *raftlogv1.Command {
 	objects = spec.FitContainers(objects, snapshot.Provider)
 	cmd := &raftlogv1.ApplyObjects{Objects: withoutOutputFields(objects)}
 	for range objects {
 		cmd.Uids = append(cmd.Uids, newID())
 	}
-	return cmd
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: cmd}}
 }
 
 // mayApply refuses objects that need a higher role than the method: an operator who could write users would be an admin.
@@ -212,29 +219,31 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 }
 
 // plan describes the effect of applying the objects, given the states before and after.
-func plan(snapshot, after *state.Snapshot, objects []*provisionrv1.Object) []*provisionrv1.Change {
+func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object) []*provisionrv1.Change {
 	var changes []*provisionrv1.Change
+	others := newNeighbours(ctx, snapshot, after)
 	for _, o := range objects {
-		c := &provisionrv1.Change{Action: actionNone, Kind: spec.KindOf(o), Name: spec.Name(o)}
+		c := &provisionrv1.Change{Action: actionUpdate, Kind: spec.KindOf(o), Name: spec.Name(o)}
+		changes = append(changes, c)
 		before := present(snapshot, c.Kind, c.Name)
 		c.Fields = changedFields(before, o)
 		switch {
 		case before == nil:
 			c.Action = actionCreate
-		case len(c.Fields) > 0:
-			c.Action = actionUpdate
+		case len(c.Fields) == 0:
+			c.Action = actionNone
+			continue
 		}
-		if p := o.GetPool(); p != nil && c.Action != actionNone {
-			consequences(snapshot, after, before.GetPool(), p, c)
+		turnover := false
+		if p := o.GetPool(); p != nil {
+			turnover = consequences(snapshot, after, before.GetPool(), p, c)
 			fleetConsequences(snapshot, before.GetPool(), p, c, time.Now())
 		}
-		if z := o.GetZone(); z != nil && c.Action != actionNone {
+		if z := o.GetZone(); z != nil {
 			zoneConsequences(snapshot, before.GetZone(), z, c)
 		}
-		if c.Action == actionUpdate {
-			c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
-		}
-		changes = append(changes, c)
+		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
+		others.describe(c, turnover)
 	}
 	return changes
 }

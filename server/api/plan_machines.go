@@ -22,6 +22,8 @@ const (
 	maxDiff      = 4 << 10
 	// maxPreviews limits all texts of one response, in bytes. Further resources are only counted.
 	maxPreviews = 16 << 20
+	// maxMissing limits the machines that are listed although they do not exist yet.
+	maxMissing = 100
 )
 
 // PlanMachines asks machines how they differ from their desired state, either the current one or the one after Apply.
@@ -135,7 +137,7 @@ func targets(after *state.Snapshot, pool *provisionrv1.Pool) []target {
 	for index := range state.FinalNumbers(pool) {
 		switch {
 		case have[index]:
-		case missing < maxLines:
+		case missing < maxMissing:
 			missing++
 			out = append(out, target{plan: &provisionrv1.MachinePlan{
 				Machine: fmt.Sprintf("%s-%d", name, index), Error: "it does not exist yet: it would be created",
@@ -144,8 +146,8 @@ func targets(after *state.Snapshot, pool *provisionrv1.Pool) []target {
 			missing++
 		}
 	}
-	if missing > maxLines {
-		out[len(out)-1].plan.Error += fmt.Sprintf(", along with %d more in the pool", missing-maxLines)
+	if missing > maxMissing {
+		out[len(out)-1].plan.Error += fmt.Sprintf(", along with %d more in the pool", missing-maxMissing)
 	}
 	return out
 }

@@ -25,11 +25,10 @@ import (
 )
 
 // future applies objects to a copy.
-func (c *cluster) future(caller *provisionrv1.Caller, objects *raftlogv1.ApplyObjects) (*state.Snapshot, error) {
+func (c *cluster) future(caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error) {
 	copied := c.store.Fork()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
-		Id: newID(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Level,
-		Command: &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: objects}},
+		Id: newID(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Level, Command: cmd,
 	}}})
 	if err != nil {
 		return nil, err

@@ -241,8 +241,7 @@ func TestGrantDoesNotReachBeyondItsPool(t *testing.T) {
 
 func TestPlanNamesLostAccess(t *testing.T) {
 	c := newTenants(t)
-	got := userLosses(c.store.Read().User("team"), c.objectWith("User", "team", "role: viewer").GetUser())
-	if want := []string{"user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`}; !slices.Equal(got, want) {
-		t.Errorf("losses %q", got)
-	}
+	var got listing
+	got.user(c.store.Read().User("team"), c.objectWith("User", "team", "role: viewer").GetUser())
+	sameLines(t, "losses", got, "user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`, "user team gains the role viewer")
 }

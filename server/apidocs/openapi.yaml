@@ -1133,7 +1133,7 @@ paths:
           application/yaml:
             schema:
               description: A manifest, as for `provisionr apply -f`.
-        required: true
+        required: false
       responses:
         4XX:
           $ref: '#/components/responses/Problem'
@@ -4151,6 +4151,11 @@ components:
         action:
           description: One of create, update, delete or none; for machines, also replace.
           type: string
+        effects:
+          description: What changes on machines although their own spec does not, such as a file of another pool that lists this one's members.
+          items:
+            type: string
+          type: array
         errors:
           description: Why the provider cannot carry out the change. Apply fails if there are any errors.
           items:
@@ -4211,6 +4216,7 @@ components:
         - interrupts
         - outlook
         - generation
+        - effects
       type: object
     Check:
       description: Check is a health check for a machine or a whole pool. It appears as the proof check.NAME, and it also runs before and after a rollout interrupts each machine. Set exactly one of command, tcp, http and dns.
@@ -4741,6 +4747,21 @@ components:
           $ref: '#/components/schemas/Token'
       required:
         - secret
+      type: object
+    DeletionInput:
+      additionalProperties: false
+      description: Deletion names an object whose deletion is to be planned. Its Change has the action delete, and errors if it would be refused.
+      properties:
+        kind:
+          description: Pool, Zone, Network, Provider, User, Vpn, VpnPeer or Workflow.
+          type:
+            - string
+            - "null"
+        name:
+          maxLength: 63
+          type:
+            - string
+            - "null"
       type: object
     Demand:
       description: Demand is the source of a number, such as the length of a queue. Set exactly one of url and command.
@@ -9538,15 +9559,22 @@ components:
       type: object
     PlanBody:
       additionalProperties: false
+      description: PlanRequest holds either objects to apply or objects to delete.
       properties:
+        deletions:
+          items:
+            $ref: '#/components/schemas/DeletionInput'
+          maxItems: 1000
+          type:
+            - array
+            - "null"
         objects:
           items:
             $ref: '#/components/schemas/ObjectInput'
           maxItems: 1000
-          minItems: 1
-          type: array
-      required:
-        - objects
+          type:
+            - array
+            - "null"
       type: object
     PlanMachinesBody:
       additionalProperties: false

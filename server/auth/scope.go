@@ -96,6 +96,13 @@ func (d *Door) poolsOf(method string, req any) (pools []string) {
 		for _, o := range req.(interface{ GetObjects() []*provisionrv1.Object }).GetObjects() {
 			pools = append(pools, o.GetPool().GetMetadata().GetName())
 		}
+		plan, _ := req.(*provisionrv1.PlanRequest)
+		for _, d := range plan.GetDeletions() {
+			if d.GetKind() != "Pool" {
+				return []string{""}
+			}
+			pools = append(pools, d.GetName())
+		}
 	}
 	if len(pools) == 0 {
 		return []string{""}

@@ -179,7 +179,7 @@ func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 		for _, role := range rolesOf(p) {
 			key := roleKey{t.s.ZoneName(p), role}
 			t.fillRole(key)
-			t.names[nameKey{key.zone, role + roleSuffix}] = true
+			t.names[nameKey{key.zone, role + RoleSuffix}] = true
 		}
 	}
 	for slot := range t.s.SlotsOf(name) {
@@ -225,7 +225,7 @@ func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 			t.fillRole(key)
 		}
 		if touched || unknown {
-			t.names[nameKey{key.zone, role + roleSuffix}] = true
+			t.names[nameKey{key.zone, role + RoleSuffix}] = true
 		}
 	}
 }

@@ -15,8 +15,8 @@ import (
 const (
 	// apexName is the name of a static record of the domain itself.
 	apexName = "@"
-	// roleSuffix ends the names of roles.
-	roleSuffix = ".role"
+	// RoleSuffix ends the names of roles.
+	RoleSuffix = ".role"
 	// maxName bounds a whole name in text, without final dot (RFC 1035 section 2.3.4).
 	maxName = 253
 )
@@ -55,7 +55,7 @@ func (v *view) records(z *origin, rel string) []zone.Record {
 	if rel == apexName {
 		return v.apex(z)
 	}
-	if role, ok := strings.CutSuffix(rel, roleSuffix); ok {
+	if role, ok := strings.CutSuffix(rel, RoleSuffix); ok {
 		return v.role(z, role)
 	}
 	owner := v.s.NameOwner(z.object, rel)
@@ -118,7 +118,7 @@ func (v *view) pool(z *origin, pool *provisionrv1.Pool, rel string) []zone.Recor
 
 // role returns the addresses of a role's ready machines, or nil if the name would be too long.
 func (v *view) role(z *origin, role string) []zone.Record {
-	name := absoluteName(role+roleSuffix, z.name)
+	name := absoluteName(role+RoleSuffix, z.name)
 	if len(name) > maxName {
 		return nil
 	}

@@ -73,9 +73,7 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	if t.cloud = spec.Cloud(spec.ProviderKind(s.Provider(state.ProviderName(pool)))); t.cloud {
 		t.group, _ = f.Cloud(own, t.world)
 	}
-	if vpn := s.Vpn(pool.GetSpec().GetVpn().GetName()); vpn != nil {
-		t.vpn, _ = netip.ParsePrefix(vpn.GetSpec().GetCidr()) // admission has checked it
-	}
+	t.vpn = vpnRange(s, pool)
 	return t, nil
 }
 

@@ -68,6 +68,22 @@ func World(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Net
 	}
 }
 
+// Policies returns what a pool's firewall admits and what it lets out, for [firewall.Gained].
+func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side, err error) {
+	network := s.NetworkOf(pool)
+	f, own, err := Of(s, pool, network)
+	in = firewall.Side{Policy: f.Policy(own), World: World(s, pool, network), VPN: vpnRange(s, pool)}
+	out = in
+	out.Policy = f.Outbound()
+	return in, out, err
+}
+
+// vpnRange returns the range of a pool's VPN, or the zero Prefix without one.
+func vpnRange(s *state.Snapshot, pool *provisionrv1.Pool) netip.Prefix {
+	prefix, _ := netip.ParsePrefix(s.Vpn(pool.GetSpec().GetVpn().GetName()).GetSpec().GetCidr())
+	return prefix.Masked()
+}
+
 // addressesOf returns all source addresses of a machine.
 func addressesOf(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 	addresses := dnszone.Addresses(s, m)

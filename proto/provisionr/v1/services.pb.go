@@ -355,9 +355,11 @@ func (x *ResourcePlan) GetInterrupts() string {
 	return ""
 }
 
+// PlanRequest holds either objects to apply or objects to delete.
 type PlanRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Objects       []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	Deletions     []*Deletion            `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,67 @@ func (x *PlanRequest) GetObjects() []*Object {
 	return nil
 }
 
+func (x *PlanRequest) GetDeletions() []*Deletion {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
+}
+
+// Deletion names an object whose deletion is to be planned. Its Change has the action delete, and errors if it would be refused.
+type Deletion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Pool, Zone, Network, Provider, User, Vpn, VpnPeer or Workflow.
+	Kind          string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deletion) Reset() {
+	*x = Deletion{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deletion) ProtoMessage() {}
+
+func (x *Deletion) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
+func (*Deletion) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Deletion) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Deletion) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 type PlanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -410,7 +473,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[5]
+	mi := &file_provisionr_v1_services_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -422,7 +485,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[5]
+	mi := &file_provisionr_v1_services_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -435,7 +498,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlanResponse) GetChanges() []*Change {
@@ -477,14 +540,16 @@ type Change struct {
 	// What the pool's lifetimes, jobs and automatic scaling will do later, one sentence each.
 	Outlook []string `protobuf:"bytes,15,rep,name=outlook,proto3" json:"outlook,omitempty"`
 	// For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.
-	Generation    uint64 `protobuf:"varint,16,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,16,opt,name=generation,proto3" json:"generation,omitempty"`
+	// What changes on machines although their own spec does not, such as a file of another pool that lists this one's members.
+	Effects       []string `protobuf:"bytes,30,rep,name=effects,proto3" json:"effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[6]
+	mi := &file_provisionr_v1_services_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +561,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[6]
+	mi := &file_provisionr_v1_services_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +574,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Change) GetAction() string {
@@ -596,6 +661,13 @@ func (x *Change) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *Change) GetEffects() []string {
+	if x != nil {
+		return x.Effects
+	}
+	return nil
+}
+
 // FieldChange is a change to one spec field, identified by its path in the manifest.
 type FieldChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -612,7 +684,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[7]
+	mi := &file_provisionr_v1_services_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +696,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[7]
+	mi := &file_provisionr_v1_services_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +709,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FieldChange) GetPath() string {
@@ -681,7 +753,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[8]
+	mi := &file_provisionr_v1_services_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +765,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[8]
+	mi := &file_provisionr_v1_services_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +778,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ApplyRequest) GetObjects() []*Object {
@@ -742,7 +814,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[9]
+	mi := &file_provisionr_v1_services_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +826,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[9]
+	mi := &file_provisionr_v1_services_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +839,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApplyResponse) GetChanges() []*Change {
@@ -800,7 +872,7 @@ type MeasureClocksRequest struct {
 
 func (x *MeasureClocksRequest) Reset() {
 	*x = MeasureClocksRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[10]
+	mi := &file_provisionr_v1_services_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +884,7 @@ func (x *MeasureClocksRequest) String() string {
 func (*MeasureClocksRequest) ProtoMessage() {}
 
 func (x *MeasureClocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[10]
+	mi := &file_provisionr_v1_services_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +897,7 @@ func (x *MeasureClocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureClocksRequest.ProtoReflect.Descriptor instead.
 func (*MeasureClocksRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MeasureClocksRequest) GetPool() string {
@@ -845,7 +917,7 @@ type MeasureClocksResponse struct {
 
 func (x *MeasureClocksResponse) Reset() {
 	*x = MeasureClocksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[11]
+	mi := &file_provisionr_v1_services_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +929,7 @@ func (x *MeasureClocksResponse) String() string {
 func (*MeasureClocksResponse) ProtoMessage() {}
 
 func (x *MeasureClocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[11]
+	mi := &file_provisionr_v1_services_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +942,7 @@ func (x *MeasureClocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureClocksResponse.ProtoReflect.Descriptor instead.
 func (*MeasureClocksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MeasureClocksResponse) GetClocks() []*ClockOffset {
@@ -895,7 +967,7 @@ type ClockOffset struct {
 
 func (x *ClockOffset) Reset() {
 	*x = ClockOffset{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[12]
+	mi := &file_provisionr_v1_services_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +979,7 @@ func (x *ClockOffset) String() string {
 func (*ClockOffset) ProtoMessage() {}
 
 func (x *ClockOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[12]
+	mi := &file_provisionr_v1_services_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +992,7 @@ func (x *ClockOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockOffset.ProtoReflect.Descriptor instead.
 func (*ClockOffset) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClockOffset) GetMachine() string {
@@ -962,7 +1034,7 @@ type ListReachRequest struct {
 
 func (x *ListReachRequest) Reset() {
 	*x = ListReachRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[13]
+	mi := &file_provisionr_v1_services_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1046,7 @@ func (x *ListReachRequest) String() string {
 func (*ListReachRequest) ProtoMessage() {}
 
 func (x *ListReachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[13]
+	mi := &file_provisionr_v1_services_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1059,7 @@ func (x *ListReachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReachRequest.ProtoReflect.Descriptor instead.
 func (*ListReachRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListReachRequest) GetConsistency() Consistency {
@@ -1036,7 +1108,7 @@ type ListReachResponse struct {
 
 func (x *ListReachResponse) Reset() {
 	*x = ListReachResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[14]
+	mi := &file_provisionr_v1_services_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1048,7 +1120,7 @@ func (x *ListReachResponse) String() string {
 func (*ListReachResponse) ProtoMessage() {}
 
 func (x *ListReachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[14]
+	mi := &file_provisionr_v1_services_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1061,7 +1133,7 @@ func (x *ListReachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReachResponse.ProtoReflect.Descriptor instead.
 func (*ListReachResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListReachResponse) GetReaches() []*Reach {
@@ -1101,7 +1173,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[15]
+	mi := &file_provisionr_v1_services_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1185,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[15]
+	mi := &file_provisionr_v1_services_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1198,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Reach) GetFrom() string {
@@ -1208,7 +1280,7 @@ type ListPoolsRequest struct {
 
 func (x *ListPoolsRequest) Reset() {
 	*x = ListPoolsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[16]
+	mi := &file_provisionr_v1_services_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1292,7 @@ func (x *ListPoolsRequest) String() string {
 func (*ListPoolsRequest) ProtoMessage() {}
 
 func (x *ListPoolsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[16]
+	mi := &file_provisionr_v1_services_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1305,7 @@ func (x *ListPoolsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPoolsRequest.ProtoReflect.Descriptor instead.
 func (*ListPoolsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListPoolsRequest) GetConsistency() Consistency {
@@ -1304,7 +1376,7 @@ type ListPoolsResponse struct {
 
 func (x *ListPoolsResponse) Reset() {
 	*x = ListPoolsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[17]
+	mi := &file_provisionr_v1_services_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1388,7 @@ func (x *ListPoolsResponse) String() string {
 func (*ListPoolsResponse) ProtoMessage() {}
 
 func (x *ListPoolsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[17]
+	mi := &file_provisionr_v1_services_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1401,7 @@ func (x *ListPoolsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPoolsResponse.ProtoReflect.Descriptor instead.
 func (*ListPoolsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListPoolsResponse) GetPools() []*Pool {
@@ -1365,7 +1437,7 @@ type GetPoolRequest struct {
 
 func (x *GetPoolRequest) Reset() {
 	*x = GetPoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[18]
+	mi := &file_provisionr_v1_services_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1449,7 @@ func (x *GetPoolRequest) String() string {
 func (*GetPoolRequest) ProtoMessage() {}
 
 func (x *GetPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[18]
+	mi := &file_provisionr_v1_services_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1462,7 @@ func (x *GetPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPoolRequest.ProtoReflect.Descriptor instead.
 func (*GetPoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetPoolRequest) GetName() string {
@@ -1431,7 +1503,7 @@ type DeletePoolRequest struct {
 
 func (x *DeletePoolRequest) Reset() {
 	*x = DeletePoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[19]
+	mi := &file_provisionr_v1_services_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1515,7 @@ func (x *DeletePoolRequest) String() string {
 func (*DeletePoolRequest) ProtoMessage() {}
 
 func (x *DeletePoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[19]
+	mi := &file_provisionr_v1_services_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1528,7 @@ func (x *DeletePoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePoolRequest.ProtoReflect.Descriptor instead.
 func (*DeletePoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeletePoolRequest) GetName() string {
@@ -1484,7 +1556,7 @@ type ScalePoolRequest struct {
 
 func (x *ScalePoolRequest) Reset() {
 	*x = ScalePoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	mi := &file_provisionr_v1_services_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1568,7 @@ func (x *ScalePoolRequest) String() string {
 func (*ScalePoolRequest) ProtoMessage() {}
 
 func (x *ScalePoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[20]
+	mi := &file_provisionr_v1_services_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1581,7 @@ func (x *ScalePoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePoolRequest.ProtoReflect.Descriptor instead.
 func (*ScalePoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScalePoolRequest) GetName() string {
@@ -1545,7 +1617,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	mi := &file_provisionr_v1_services_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1629,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[21]
+	mi := &file_provisionr_v1_services_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1642,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WriteResponse) GetVersion() *Version {
@@ -1597,7 +1669,7 @@ type ListProofsRequest struct {
 
 func (x *ListProofsRequest) Reset() {
 	*x = ListProofsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[22]
+	mi := &file_provisionr_v1_services_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1681,7 @@ func (x *ListProofsRequest) String() string {
 func (*ListProofsRequest) ProtoMessage() {}
 
 func (x *ListProofsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[22]
+	mi := &file_provisionr_v1_services_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1694,7 @@ func (x *ListProofsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProofsRequest.ProtoReflect.Descriptor instead.
 func (*ListProofsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListProofsRequest) GetPool() string {
@@ -1650,7 +1722,7 @@ type VerifyPoolRequest struct {
 
 func (x *VerifyPoolRequest) Reset() {
 	*x = VerifyPoolRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[23]
+	mi := &file_provisionr_v1_services_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1734,7 @@ func (x *VerifyPoolRequest) String() string {
 func (*VerifyPoolRequest) ProtoMessage() {}
 
 func (x *VerifyPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[23]
+	mi := &file_provisionr_v1_services_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1747,7 @@ func (x *VerifyPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPoolRequest.ProtoReflect.Descriptor instead.
 func (*VerifyPoolRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *VerifyPoolRequest) GetPool() string {
@@ -1703,7 +1775,7 @@ type ListProofsResponse struct {
 
 func (x *ListProofsResponse) Reset() {
 	*x = ListProofsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[24]
+	mi := &file_provisionr_v1_services_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1787,7 @@ func (x *ListProofsResponse) String() string {
 func (*ListProofsResponse) ProtoMessage() {}
 
 func (x *ListProofsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[24]
+	mi := &file_provisionr_v1_services_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1800,7 @@ func (x *ListProofsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProofsResponse.ProtoReflect.Descriptor instead.
 func (*ListProofsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListProofsResponse) GetProofs() []*Proof {
@@ -1769,7 +1841,7 @@ type ListRolloutsRequest struct {
 
 func (x *ListRolloutsRequest) Reset() {
 	*x = ListRolloutsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[25]
+	mi := &file_provisionr_v1_services_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1853,7 @@ func (x *ListRolloutsRequest) String() string {
 func (*ListRolloutsRequest) ProtoMessage() {}
 
 func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[25]
+	mi := &file_provisionr_v1_services_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1866,7 @@ func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsRequest.ProtoReflect.Descriptor instead.
 func (*ListRolloutsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListRolloutsRequest) GetConsistency() Consistency {
@@ -1844,7 +1916,7 @@ type ListRolloutsResponse struct {
 
 func (x *ListRolloutsResponse) Reset() {
 	*x = ListRolloutsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[26]
+	mi := &file_provisionr_v1_services_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1928,7 @@ func (x *ListRolloutsResponse) String() string {
 func (*ListRolloutsResponse) ProtoMessage() {}
 
 func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[26]
+	mi := &file_provisionr_v1_services_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1941,7 @@ func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsResponse.ProtoReflect.Descriptor instead.
 func (*ListRolloutsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListRolloutsResponse) GetRollouts() []*RolloutStatus {
@@ -1905,7 +1977,7 @@ type GetRolloutRequest struct {
 
 func (x *GetRolloutRequest) Reset() {
 	*x = GetRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[27]
+	mi := &file_provisionr_v1_services_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1917,7 +1989,7 @@ func (x *GetRolloutRequest) String() string {
 func (*GetRolloutRequest) ProtoMessage() {}
 
 func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[27]
+	mi := &file_provisionr_v1_services_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1930,7 +2002,7 @@ func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRolloutRequest.ProtoReflect.Descriptor instead.
 func (*GetRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{27}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetRolloutRequest) GetPool() string {
@@ -2001,7 +2073,7 @@ type RolloutStatus struct {
 
 func (x *RolloutStatus) Reset() {
 	*x = RolloutStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[28]
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2085,7 @@ func (x *RolloutStatus) String() string {
 func (*RolloutStatus) ProtoMessage() {}
 
 func (x *RolloutStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[28]
+	mi := &file_provisionr_v1_services_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2098,7 @@ func (x *RolloutStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutStatus.ProtoReflect.Descriptor instead.
 func (*RolloutStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{28}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RolloutStatus) GetPool() string {
@@ -2194,7 +2266,7 @@ type GenerationOutcome struct {
 
 func (x *GenerationOutcome) Reset() {
 	*x = GenerationOutcome{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2278,7 @@ func (x *GenerationOutcome) String() string {
 func (*GenerationOutcome) ProtoMessage() {}
 
 func (x *GenerationOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[29]
+	mi := &file_provisionr_v1_services_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2291,7 @@ func (x *GenerationOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GenerationOutcome.ProtoReflect.Descriptor instead.
 func (*GenerationOutcome) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{29}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GenerationOutcome) GetGeneration() uint64 {
@@ -2269,7 +2341,7 @@ type Remedy struct {
 
 func (x *Remedy) Reset() {
 	*x = Remedy{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2353,7 @@ func (x *Remedy) String() string {
 func (*Remedy) ProtoMessage() {}
 
 func (x *Remedy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[30]
+	mi := &file_provisionr_v1_services_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2366,7 @@ func (x *Remedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy.ProtoReflect.Descriptor instead.
 func (*Remedy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{30}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Remedy) GetCommand() string {
@@ -2336,7 +2408,7 @@ type RolloutMachine struct {
 
 func (x *RolloutMachine) Reset() {
 	*x = RolloutMachine{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2420,7 @@ func (x *RolloutMachine) String() string {
 func (*RolloutMachine) ProtoMessage() {}
 
 func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[31]
+	mi := &file_provisionr_v1_services_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2433,7 @@ func (x *RolloutMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutMachine.ProtoReflect.Descriptor instead.
 func (*RolloutMachine) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{31}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RolloutMachine) GetMachine() string {
@@ -2439,7 +2511,7 @@ type PauseRolloutRequest struct {
 
 func (x *PauseRolloutRequest) Reset() {
 	*x = PauseRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2451,7 +2523,7 @@ func (x *PauseRolloutRequest) String() string {
 func (*PauseRolloutRequest) ProtoMessage() {}
 
 func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[32]
+	mi := &file_provisionr_v1_services_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2464,7 +2536,7 @@ func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRolloutRequest.ProtoReflect.Descriptor instead.
 func (*PauseRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{32}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PauseRolloutRequest) GetPool() string {
@@ -2504,7 +2576,7 @@ type ResumeRolloutRequest struct {
 
 func (x *ResumeRolloutRequest) Reset() {
 	*x = ResumeRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2588,7 @@ func (x *ResumeRolloutRequest) String() string {
 func (*ResumeRolloutRequest) ProtoMessage() {}
 
 func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[33]
+	mi := &file_provisionr_v1_services_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +2601,7 @@ func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRolloutRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{33}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResumeRolloutRequest) GetPool() string {
@@ -2571,7 +2643,7 @@ type AbortRolloutRequest struct {
 
 func (x *AbortRolloutRequest) Reset() {
 	*x = AbortRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2655,7 @@ func (x *AbortRolloutRequest) String() string {
 func (*AbortRolloutRequest) ProtoMessage() {}
 
 func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[34]
+	mi := &file_provisionr_v1_services_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2668,7 @@ func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRolloutRequest.ProtoReflect.Descriptor instead.
 func (*AbortRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{34}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AbortRolloutRequest) GetPool() string {
@@ -2633,7 +2705,7 @@ type SteerRolloutResponse struct {
 
 func (x *SteerRolloutResponse) Reset() {
 	*x = SteerRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2717,7 @@ func (x *SteerRolloutResponse) String() string {
 func (*SteerRolloutResponse) ProtoMessage() {}
 
 func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[35]
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2730,7 @@ func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRolloutResponse.ProtoReflect.Descriptor instead.
 func (*SteerRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{35}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SteerRolloutResponse) GetChanged() bool {
@@ -2698,7 +2770,7 @@ type UndoRolloutRequest struct {
 
 func (x *UndoRolloutRequest) Reset() {
 	*x = UndoRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2782,7 @@ func (x *UndoRolloutRequest) String() string {
 func (*UndoRolloutRequest) ProtoMessage() {}
 
 func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2795,7 @@ func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutRequest.ProtoReflect.Descriptor instead.
 func (*UndoRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UndoRolloutRequest) GetPool() string {
@@ -2775,7 +2847,7 @@ type UndoRolloutResponse struct {
 
 func (x *UndoRolloutResponse) Reset() {
 	*x = UndoRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +2859,7 @@ func (x *UndoRolloutResponse) String() string {
 func (*UndoRolloutResponse) ProtoMessage() {}
 
 func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +2872,7 @@ func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutResponse.ProtoReflect.Descriptor instead.
 func (*UndoRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UndoRolloutResponse) GetTo() uint64 {
@@ -2841,7 +2913,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2925,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2938,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListRevisionsRequest) GetPool() string {
@@ -2893,7 +2965,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +2977,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +2990,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -2958,7 +3030,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3042,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3055,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RevisionInfo) GetGeneration() uint64 {
@@ -3056,7 +3128,7 @@ type DiffRevisionsRequest struct {
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3140,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3153,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DiffRevisionsRequest) GetPool() string {
@@ -3124,7 +3196,7 @@ type DiffRevisionsResponse struct {
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3208,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3221,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -3192,7 +3264,7 @@ type UpgradeAgentsRequest struct {
 
 func (x *UpgradeAgentsRequest) Reset() {
 	*x = UpgradeAgentsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3276,7 @@ func (x *UpgradeAgentsRequest) String() string {
 func (*UpgradeAgentsRequest) ProtoMessage() {}
 
 func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3289,7 @@ func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UpgradeAgentsRequest) GetSelector() string {
@@ -3249,7 +3321,7 @@ type UpgradeAgentsResponse struct {
 
 func (x *UpgradeAgentsResponse) Reset() {
 	*x = UpgradeAgentsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3261,7 +3333,7 @@ func (x *UpgradeAgentsResponse) String() string {
 func (*UpgradeAgentsResponse) ProtoMessage() {}
 
 func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3274,7 +3346,7 @@ func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpgradeAgentsResponse) GetMachine() string {
@@ -3316,7 +3388,7 @@ type RebootMachineRequest struct {
 
 func (x *RebootMachineRequest) Reset() {
 	*x = RebootMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3400,7 @@ func (x *RebootMachineRequest) String() string {
 func (*RebootMachineRequest) ProtoMessage() {}
 
 func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3413,7 @@ func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootMachineRequest.ProtoReflect.Descriptor instead.
 func (*RebootMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RebootMachineRequest) GetName() string {
@@ -3378,7 +3450,7 @@ type ReplaceMachineRequest struct {
 
 func (x *ReplaceMachineRequest) Reset() {
 	*x = ReplaceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3390,7 +3462,7 @@ func (x *ReplaceMachineRequest) String() string {
 func (*ReplaceMachineRequest) ProtoMessage() {}
 
 func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3403,7 +3475,7 @@ func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachineRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReplaceMachineRequest) GetName() string {
@@ -3446,7 +3518,7 @@ type RemoveMachineRequest struct {
 
 func (x *RemoveMachineRequest) Reset() {
 	*x = RemoveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3458,7 +3530,7 @@ func (x *RemoveMachineRequest) String() string {
 func (*RemoveMachineRequest) ProtoMessage() {}
 
 func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3471,7 +3543,7 @@ func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveMachineRequest) GetName() string {
@@ -3509,7 +3581,7 @@ type RemoveMachineResponse struct {
 
 func (x *RemoveMachineResponse) Reset() {
 	*x = RemoveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +3593,7 @@ func (x *RemoveMachineResponse) String() string {
 func (*RemoveMachineResponse) ProtoMessage() {}
 
 func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +3606,7 @@ func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveMachineResponse) GetLosses() []string {
@@ -3578,7 +3650,7 @@ type AdoptMachineRequest struct {
 
 func (x *AdoptMachineRequest) Reset() {
 	*x = AdoptMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3590,7 +3662,7 @@ func (x *AdoptMachineRequest) String() string {
 func (*AdoptMachineRequest) ProtoMessage() {}
 
 func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3603,7 +3675,7 @@ func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineRequest.ProtoReflect.Descriptor instead.
 func (*AdoptMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AdoptMachineRequest) GetName() string {
@@ -3638,7 +3710,7 @@ type AdoptMachineResponse struct {
 
 func (x *AdoptMachineResponse) Reset() {
 	*x = AdoptMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3722,7 @@ func (x *AdoptMachineResponse) String() string {
 func (*AdoptMachineResponse) ProtoMessage() {}
 
 func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3735,7 @@ func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineResponse.ProtoReflect.Descriptor instead.
 func (*AdoptMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AdoptMachineResponse) GetCommand() string {
@@ -3705,7 +3777,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +3789,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +3802,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -3815,7 +3887,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3827,7 +3899,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3840,7 +3912,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -3874,7 +3946,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3886,7 +3958,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3899,7 +3971,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -3926,7 +3998,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4010,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4023,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -3982,7 +4054,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4066,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4079,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -4062,7 +4134,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4146,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4159,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -4120,7 +4192,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4132,7 +4204,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4145,7 +4217,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -4193,7 +4265,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4277,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4290,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -4320,7 +4392,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4404,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4417,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -4410,7 +4482,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4422,7 +4494,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4435,7 +4507,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -4492,7 +4564,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4504,7 +4576,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4517,7 +4589,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -4543,7 +4615,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4555,7 +4627,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4568,7 +4640,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -4587,7 +4659,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4671,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4684,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -4633,7 +4705,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4645,7 +4717,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4658,7 +4730,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -4685,7 +4757,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4769,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4782,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -4746,7 +4818,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +4830,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +4843,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -4833,7 +4905,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +4917,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +4930,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -4886,7 +4958,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4898,7 +4970,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4911,7 +4983,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -4944,7 +5016,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4956,7 +5028,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4969,7 +5041,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -4989,7 +5061,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5001,7 +5073,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5014,7 +5086,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -5043,7 +5115,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5127,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5140,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -5105,7 +5177,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5117,7 +5189,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5130,7 +5202,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -5175,7 +5247,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5187,7 +5259,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5200,7 +5272,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -5271,7 +5343,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5355,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5368,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -5353,7 +5425,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5437,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5450,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -5414,7 +5486,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5498,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5511,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -5475,7 +5547,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5559,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5572,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -5535,7 +5607,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5547,7 +5619,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5560,7 +5632,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -5594,7 +5666,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5606,7 +5678,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5619,7 +5691,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -5648,7 +5720,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5660,7 +5732,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5673,7 +5745,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -5710,7 +5782,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +5794,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +5807,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -5778,7 +5850,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5790,7 +5862,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5803,7 +5875,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5860,7 +5932,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5872,7 +5944,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5885,7 +5957,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5923,7 +5995,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5935,7 +6007,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5948,7 +6020,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Record) GetName() string {
@@ -5998,7 +6070,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6010,7 +6082,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6023,7 +6095,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -6067,7 +6139,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6079,7 +6151,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6092,7 +6164,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -6156,7 +6228,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6168,7 +6240,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6181,7 +6253,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -6214,7 +6286,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6226,7 +6298,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6239,7 +6311,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -6259,7 +6331,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6271,7 +6343,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6284,7 +6356,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -6311,7 +6383,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6323,7 +6395,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6336,7 +6408,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -6386,7 +6458,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6398,7 +6470,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6411,7 +6483,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -6448,7 +6520,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6460,7 +6532,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6473,7 +6545,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -6508,7 +6580,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6520,7 +6592,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6533,7 +6605,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -6567,7 +6639,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6579,7 +6651,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6592,7 +6664,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -6628,7 +6700,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6640,7 +6712,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6653,7 +6725,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -6710,7 +6782,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6722,7 +6794,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6735,7 +6807,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -6774,7 +6846,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6786,7 +6858,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6799,7 +6871,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -6840,7 +6912,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +6924,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +6937,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -6896,7 +6968,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6908,7 +6980,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6921,7 +6993,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -6965,7 +7037,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6977,7 +7049,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6990,7 +7062,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -7037,7 +7109,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7121,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7134,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -7133,7 +7205,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7145,7 +7217,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7158,7 +7230,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -7196,7 +7268,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7208,7 +7280,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7221,7 +7293,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -7261,7 +7333,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7273,7 +7345,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7286,7 +7358,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -7307,7 +7379,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7319,7 +7391,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7332,7 +7404,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -7370,7 +7442,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7382,7 +7454,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7395,7 +7467,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -7446,7 +7518,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7458,7 +7530,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7471,7 +7543,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -7525,7 +7597,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7537,7 +7609,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7550,7 +7622,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -7621,7 +7693,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7633,7 +7705,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7646,7 +7718,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -7690,7 +7762,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7702,7 +7774,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7715,7 +7787,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -7775,7 +7847,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7787,7 +7859,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7800,7 +7872,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -7890,7 +7962,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7902,7 +7974,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7915,7 +7987,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Removed) GetKind() string {
@@ -7949,7 +8021,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8033,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8046,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -7993,7 +8065,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8005,7 +8077,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8018,7 +8090,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -8038,7 +8110,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8050,7 +8122,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8063,7 +8135,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -8083,7 +8155,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8095,7 +8167,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8108,7 +8180,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -8140,7 +8212,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8152,7 +8224,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8165,7 +8237,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -8226,7 +8298,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8238,7 +8310,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8251,7 +8323,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -8270,7 +8342,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8282,7 +8354,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8295,7 +8367,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -8323,7 +8395,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8335,7 +8407,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8348,7 +8420,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -8421,7 +8493,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8433,7 +8505,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8446,7 +8518,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -8501,7 +8573,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8513,7 +8585,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8526,7 +8598,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8546,7 +8618,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8558,7 +8630,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8571,7 +8643,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -8593,7 +8665,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8605,7 +8677,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8618,7 +8690,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -8645,7 +8717,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8657,7 +8729,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8670,7 +8742,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -8688,7 +8760,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +8772,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +8785,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 type ListMembersResponse struct {
@@ -8725,7 +8797,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8737,7 +8809,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8750,7 +8822,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -8768,7 +8840,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8780,7 +8852,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8793,7 +8865,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 type CreateJoinTokenResponse struct {
@@ -8806,7 +8878,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8818,7 +8890,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8831,7 +8903,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -8860,7 +8932,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8872,7 +8944,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8885,7 +8957,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -8910,7 +8982,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8922,7 +8994,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8935,7 +9007,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 type SnapshotChunk struct {
@@ -8947,7 +9019,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8959,7 +9031,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8972,7 +9044,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -8990,7 +9062,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9002,7 +9074,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9015,7 +9087,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 type GetSessionResponse struct {
@@ -9035,7 +9107,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9047,7 +9119,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9060,7 +9132,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -9106,7 +9178,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9118,7 +9190,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9131,7 +9203,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 type RevokeCertificateRequest struct {
@@ -9145,7 +9217,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9157,7 +9229,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9170,7 +9242,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -9199,7 +9271,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9211,7 +9283,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9224,7 +9296,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -9253,7 +9325,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9265,7 +9337,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9278,7 +9350,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -9310,7 +9382,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9322,7 +9394,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9335,7 +9407,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -9349,7 +9421,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9361,7 +9433,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9374,7 +9446,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -9409,7 +9481,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9421,7 +9493,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9434,7 +9506,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -9483,7 +9555,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9495,7 +9567,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9508,7 +9580,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -9535,7 +9607,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9547,7 +9619,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9560,7 +9632,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -9590,7 +9662,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9602,7 +9674,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9615,7 +9687,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -9649,7 +9721,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9661,7 +9733,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9674,7 +9746,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -9700,7 +9772,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9712,7 +9784,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9725,7 +9797,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -9767,7 +9839,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9779,7 +9851,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9792,7 +9864,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -9827,7 +9899,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9839,7 +9911,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9852,7 +9924,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -9900,7 +9972,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9912,7 +9984,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9925,7 +9997,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -9953,7 +10025,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9965,7 +10037,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9978,7 +10050,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -10019,12 +10091,16 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1e\n" +
 	"\n" +
 	"interrupts\x18\x04 \x01(\tR\n" +
-	"interrupts\"K\n" +
-	"\vPlanRequest\x12<\n" +
-	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\"q\n" +
+	"interrupts\"\x8b\x01\n" +
+	"\vPlanRequest\x12:\n" +
+	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\aobjects\x12@\n" +
+	"\tdeletions\x18\x02 \x03(\v2\x17.provisionr.v1.DeletionB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\tdeletions\";\n" +
+	"\bDeletion\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1b\n" +
+	"\x04name\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04name\"q\n" +
 	"\fPlanResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xda\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xf4\x02\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -10042,7 +10118,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aoutlook\x18\x0f \x03(\tR\aoutlook\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x10 \x01(\x04R\n" +
-	"generation\"c\n" +
+	"generation\x12\x18\n" +
+	"\aeffects\x18\x1e \x03(\tR\aeffects\"c\n" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
@@ -10903,7 +10980,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 153)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
 	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
@@ -10911,518 +10988,520 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*MachinePlan)(nil),                // 3: provisionr.v1.MachinePlan
 	(*ResourcePlan)(nil),               // 4: provisionr.v1.ResourcePlan
 	(*PlanRequest)(nil),                // 5: provisionr.v1.PlanRequest
-	(*PlanResponse)(nil),               // 6: provisionr.v1.PlanResponse
-	(*Change)(nil),                     // 7: provisionr.v1.Change
-	(*FieldChange)(nil),                // 8: provisionr.v1.FieldChange
-	(*ApplyRequest)(nil),               // 9: provisionr.v1.ApplyRequest
-	(*ApplyResponse)(nil),              // 10: provisionr.v1.ApplyResponse
-	(*MeasureClocksRequest)(nil),       // 11: provisionr.v1.MeasureClocksRequest
-	(*MeasureClocksResponse)(nil),      // 12: provisionr.v1.MeasureClocksResponse
-	(*ClockOffset)(nil),                // 13: provisionr.v1.ClockOffset
-	(*ListReachRequest)(nil),           // 14: provisionr.v1.ListReachRequest
-	(*ListReachResponse)(nil),          // 15: provisionr.v1.ListReachResponse
-	(*Reach)(nil),                      // 16: provisionr.v1.Reach
-	(*ListPoolsRequest)(nil),           // 17: provisionr.v1.ListPoolsRequest
-	(*ListPoolsResponse)(nil),          // 18: provisionr.v1.ListPoolsResponse
-	(*GetPoolRequest)(nil),             // 19: provisionr.v1.GetPoolRequest
-	(*DeletePoolRequest)(nil),          // 20: provisionr.v1.DeletePoolRequest
-	(*ScalePoolRequest)(nil),           // 21: provisionr.v1.ScalePoolRequest
-	(*WriteResponse)(nil),              // 22: provisionr.v1.WriteResponse
-	(*ListProofsRequest)(nil),          // 23: provisionr.v1.ListProofsRequest
-	(*VerifyPoolRequest)(nil),          // 24: provisionr.v1.VerifyPoolRequest
-	(*ListProofsResponse)(nil),         // 25: provisionr.v1.ListProofsResponse
-	(*ListRolloutsRequest)(nil),        // 26: provisionr.v1.ListRolloutsRequest
-	(*ListRolloutsResponse)(nil),       // 27: provisionr.v1.ListRolloutsResponse
-	(*GetRolloutRequest)(nil),          // 28: provisionr.v1.GetRolloutRequest
-	(*RolloutStatus)(nil),              // 29: provisionr.v1.RolloutStatus
-	(*GenerationOutcome)(nil),          // 30: provisionr.v1.GenerationOutcome
-	(*Remedy)(nil),                     // 31: provisionr.v1.Remedy
-	(*RolloutMachine)(nil),             // 32: provisionr.v1.RolloutMachine
-	(*PauseRolloutRequest)(nil),        // 33: provisionr.v1.PauseRolloutRequest
-	(*ResumeRolloutRequest)(nil),       // 34: provisionr.v1.ResumeRolloutRequest
-	(*AbortRolloutRequest)(nil),        // 35: provisionr.v1.AbortRolloutRequest
-	(*SteerRolloutResponse)(nil),       // 36: provisionr.v1.SteerRolloutResponse
-	(*UndoRolloutRequest)(nil),         // 37: provisionr.v1.UndoRolloutRequest
-	(*UndoRolloutResponse)(nil),        // 38: provisionr.v1.UndoRolloutResponse
-	(*ListRevisionsRequest)(nil),       // 39: provisionr.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 40: provisionr.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 41: provisionr.v1.RevisionInfo
-	(*DiffRevisionsRequest)(nil),       // 42: provisionr.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil),      // 43: provisionr.v1.DiffRevisionsResponse
-	(*UpgradeAgentsRequest)(nil),       // 44: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 45: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 46: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 47: provisionr.v1.ReplaceMachineRequest
-	(*RemoveMachineRequest)(nil),       // 48: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 49: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 50: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 51: provisionr.v1.AdoptMachineResponse
-	(*ListMachinesRequest)(nil),        // 52: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 53: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 54: provisionr.v1.GetMachineRequest
-	(*ListResourcesResponse)(nil),      // 55: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 56: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 57: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 58: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 59: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 60: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 61: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 62: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 63: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 64: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 65: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 66: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 67: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 68: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 69: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 70: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 71: provisionr.v1.AuditProviderResponse
-	(*LoseProviderRequest)(nil),        // 72: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 73: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 74: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 75: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 76: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 77: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 78: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 79: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 80: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 81: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 82: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 83: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 84: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 85: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 86: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 87: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 88: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 89: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 90: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 91: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 92: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 93: provisionr.v1.SecretInfo
-	(*PutSecretRequest)(nil),           // 94: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 95: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 96: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 97: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 98: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 99: provisionr.v1.DeleteWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 100: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 101: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 102: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 103: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 104: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowFilesRequest)(nil),    // 105: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 106: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 107: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 108: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 109: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 110: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 111: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 112: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 113: provisionr.v1.Removed
-	(*ExportAuditTrailRequest)(nil),    // 114: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 115: provisionr.v1.AuditChunk
-	(*SetLogLevelRequest)(nil),         // 116: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 117: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 118: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 119: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 120: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 121: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 122: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 123: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 124: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 125: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 126: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 127: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 128: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 129: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 130: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 131: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 132: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 133: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 134: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 135: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 136: provisionr.v1.EndSessionRequest
-	(*RevokeCertificateRequest)(nil),   // 137: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 138: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 139: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 140: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 141: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 142: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 143: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 144: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 145: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 146: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 147: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 148: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 149: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 150: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 151: provisionr.v1.CreateTokenResponse
-	nil,                                // 152: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 153: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 154: google.protobuf.Duration
-	(*Version)(nil),                    // 155: provisionr.v1.Version
-	(*Machine)(nil),                    // 156: provisionr.v1.Machine
-	(Consistency)(0),                   // 157: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 158: provisionr.v1.Pool
-	(*Proof)(nil),                      // 159: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 160: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 161: provisionr.v1.Caller
-	(*Undo)(nil),                       // 162: provisionr.v1.Undo
-	(*SlotFailure)(nil),                // 163: provisionr.v1.SlotFailure
-	(*Failure)(nil),                    // 164: provisionr.v1.Failure
-	(Phase)(0),                         // 165: provisionr.v1.Phase
-	(*Zone)(nil),                       // 166: provisionr.v1.Zone
-	(*Network)(nil),                    // 167: provisionr.v1.Network
-	(*Provider)(nil),                   // 168: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 169: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 170: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 171: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 172: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 173: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 174: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 175: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 176: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 177: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 178: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 179: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 180: provisionr.v1.Grant
-	(*User)(nil),                       // 181: provisionr.v1.User
-	(*Token)(nil),                      // 182: provisionr.v1.Token
-	(Role)(0),                          // 183: provisionr.v1.Role
+	(*Deletion)(nil),                   // 6: provisionr.v1.Deletion
+	(*PlanResponse)(nil),               // 7: provisionr.v1.PlanResponse
+	(*Change)(nil),                     // 8: provisionr.v1.Change
+	(*FieldChange)(nil),                // 9: provisionr.v1.FieldChange
+	(*ApplyRequest)(nil),               // 10: provisionr.v1.ApplyRequest
+	(*ApplyResponse)(nil),              // 11: provisionr.v1.ApplyResponse
+	(*MeasureClocksRequest)(nil),       // 12: provisionr.v1.MeasureClocksRequest
+	(*MeasureClocksResponse)(nil),      // 13: provisionr.v1.MeasureClocksResponse
+	(*ClockOffset)(nil),                // 14: provisionr.v1.ClockOffset
+	(*ListReachRequest)(nil),           // 15: provisionr.v1.ListReachRequest
+	(*ListReachResponse)(nil),          // 16: provisionr.v1.ListReachResponse
+	(*Reach)(nil),                      // 17: provisionr.v1.Reach
+	(*ListPoolsRequest)(nil),           // 18: provisionr.v1.ListPoolsRequest
+	(*ListPoolsResponse)(nil),          // 19: provisionr.v1.ListPoolsResponse
+	(*GetPoolRequest)(nil),             // 20: provisionr.v1.GetPoolRequest
+	(*DeletePoolRequest)(nil),          // 21: provisionr.v1.DeletePoolRequest
+	(*ScalePoolRequest)(nil),           // 22: provisionr.v1.ScalePoolRequest
+	(*WriteResponse)(nil),              // 23: provisionr.v1.WriteResponse
+	(*ListProofsRequest)(nil),          // 24: provisionr.v1.ListProofsRequest
+	(*VerifyPoolRequest)(nil),          // 25: provisionr.v1.VerifyPoolRequest
+	(*ListProofsResponse)(nil),         // 26: provisionr.v1.ListProofsResponse
+	(*ListRolloutsRequest)(nil),        // 27: provisionr.v1.ListRolloutsRequest
+	(*ListRolloutsResponse)(nil),       // 28: provisionr.v1.ListRolloutsResponse
+	(*GetRolloutRequest)(nil),          // 29: provisionr.v1.GetRolloutRequest
+	(*RolloutStatus)(nil),              // 30: provisionr.v1.RolloutStatus
+	(*GenerationOutcome)(nil),          // 31: provisionr.v1.GenerationOutcome
+	(*Remedy)(nil),                     // 32: provisionr.v1.Remedy
+	(*RolloutMachine)(nil),             // 33: provisionr.v1.RolloutMachine
+	(*PauseRolloutRequest)(nil),        // 34: provisionr.v1.PauseRolloutRequest
+	(*ResumeRolloutRequest)(nil),       // 35: provisionr.v1.ResumeRolloutRequest
+	(*AbortRolloutRequest)(nil),        // 36: provisionr.v1.AbortRolloutRequest
+	(*SteerRolloutResponse)(nil),       // 37: provisionr.v1.SteerRolloutResponse
+	(*UndoRolloutRequest)(nil),         // 38: provisionr.v1.UndoRolloutRequest
+	(*UndoRolloutResponse)(nil),        // 39: provisionr.v1.UndoRolloutResponse
+	(*ListRevisionsRequest)(nil),       // 40: provisionr.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 41: provisionr.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 42: provisionr.v1.RevisionInfo
+	(*DiffRevisionsRequest)(nil),       // 43: provisionr.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil),      // 44: provisionr.v1.DiffRevisionsResponse
+	(*UpgradeAgentsRequest)(nil),       // 45: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),      // 46: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),       // 47: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),      // 48: provisionr.v1.ReplaceMachineRequest
+	(*RemoveMachineRequest)(nil),       // 49: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),      // 50: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),        // 51: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),       // 52: provisionr.v1.AdoptMachineResponse
+	(*ListMachinesRequest)(nil),        // 53: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 54: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 55: provisionr.v1.GetMachineRequest
+	(*ListResourcesResponse)(nil),      // 56: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 57: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 58: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 59: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 60: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 61: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 62: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 63: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 64: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 65: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 66: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 67: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 68: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 69: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 70: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 71: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 72: provisionr.v1.AuditProviderResponse
+	(*LoseProviderRequest)(nil),        // 73: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 74: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 75: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 76: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 77: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 78: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 79: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 80: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 81: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 82: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 83: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 84: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 85: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 86: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 87: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 88: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 89: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 90: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 91: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 92: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 93: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 94: provisionr.v1.SecretInfo
+	(*PutSecretRequest)(nil),           // 95: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 96: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 97: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 98: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 99: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 100: provisionr.v1.DeleteWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 101: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 102: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 103: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 104: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 105: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowFilesRequest)(nil),    // 106: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 107: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 108: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 109: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 110: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 111: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 112: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 113: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 114: provisionr.v1.Removed
+	(*ExportAuditTrailRequest)(nil),    // 115: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 116: provisionr.v1.AuditChunk
+	(*SetLogLevelRequest)(nil),         // 117: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 118: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 119: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 120: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 121: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 122: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 123: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 124: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 125: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 126: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 127: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 128: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 129: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 130: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 131: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 132: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 133: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 134: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 135: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 136: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 137: provisionr.v1.EndSessionRequest
+	(*RevokeCertificateRequest)(nil),   // 138: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 139: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 140: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 141: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 142: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 143: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 144: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 145: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 146: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 147: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 148: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 149: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 150: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 151: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 152: provisionr.v1.CreateTokenResponse
+	nil,                                // 153: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 154: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 155: google.protobuf.Duration
+	(*Version)(nil),                    // 156: provisionr.v1.Version
+	(*Machine)(nil),                    // 157: provisionr.v1.Machine
+	(Consistency)(0),                   // 158: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 159: provisionr.v1.Pool
+	(*Proof)(nil),                      // 160: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 161: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 162: provisionr.v1.Caller
+	(*Undo)(nil),                       // 163: provisionr.v1.Undo
+	(*SlotFailure)(nil),                // 164: provisionr.v1.SlotFailure
+	(*Failure)(nil),                    // 165: provisionr.v1.Failure
+	(Phase)(0),                         // 166: provisionr.v1.Phase
+	(*Zone)(nil),                       // 167: provisionr.v1.Zone
+	(*Network)(nil),                    // 168: provisionr.v1.Network
+	(*Provider)(nil),                   // 169: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 170: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 171: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 172: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 173: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 174: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 175: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 176: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 177: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 178: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 179: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 180: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 181: provisionr.v1.Grant
+	(*User)(nil),                       // 182: provisionr.v1.User
+	(*Token)(nil),                      // 183: provisionr.v1.Token
+	(Role)(0),                          // 184: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	153, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	154, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	154, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	155, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	155, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	156, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	153, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
-	7,   // 6: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	155, // 7: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	8,   // 8: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	153, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	154, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	7,   // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	155, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	156, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
-	13,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	154, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	154, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	157, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
-	16,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	155, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	157, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	158, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	155, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	157, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	155, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	29,  // 27: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	157, // 28: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 29: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	159, // 30: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	156, // 31: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	155, // 32: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	157, // 33: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	29,  // 34: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	155, // 35: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	157, // 36: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	160, // 37: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	161, // 38: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	31,  // 39: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	32,  // 40: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	155, // 41: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	160, // 42: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	30,  // 43: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	162, // 44: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	163, // 45: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
-	0,   // 46: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	163, // 47: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	160, // 48: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	160, // 49: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	164, // 50: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	155, // 51: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	7,   // 52: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	155, // 53: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	157, // 54: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	41,  // 55: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	155, // 56: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	160, // 57: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	161, // 58: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	162, // 59: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	157, // 60: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	8,   // 61: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	155, // 62: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	154, // 63: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	155, // 64: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	156, // 65: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	157, // 66: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	154, // 67: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	156, // 68: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	155, // 69: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	157, // 70: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	56,  // 71: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	160, // 72: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	154, // 73: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	61,  // 74: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	31,  // 75: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	155, // 76: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	160, // 77: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	157, // 78: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	67,  // 79: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	155, // 80: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	160, // 81: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	74,  // 82: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	155, // 83: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	155, // 84: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	165, // 85: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	157, // 86: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 87: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	155, // 88: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	167, // 89: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	155, // 90: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	168, // 91: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	155, // 92: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	157, // 93: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	169, // 94: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	157, // 95: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	85,  // 96: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	155, // 97: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	170, // 98: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	155, // 99: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	157, // 100: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	171, // 101: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	155, // 102: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	157, // 103: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	93,  // 104: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	155, // 105: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	172, // 106: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	157, // 107: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	98,  // 108: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	155, // 109: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	173, // 110: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	160, // 111: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	152, // 112: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	174, // 113: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	157, // 114: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	174, // 115: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	155, // 116: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	154, // 117: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	157, // 118: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	175, // 119: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	176, // 120: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	155, // 121: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	153, // 122: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	113, // 123: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	155, // 124: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	160, // 125: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	160, // 126: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	160, // 127: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	177, // 128: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	157, // 129: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	178, // 130: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	155, // 131: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	161, // 132: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	122, // 133: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	160, // 134: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	160, // 135: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	154, // 136: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	160, // 137: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	179, // 138: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	160, // 139: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	161, // 140: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	180, // 141: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	160, // 142: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	154, // 143: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	160, // 144: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	181, // 145: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	154, // 146: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	182, // 147: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	183, // 148: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	154, // 149: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	182, // 150: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	5,   // 151: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	9,   // 152: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	1,   // 153: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	17,  // 154: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	19,  // 155: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	20,  // 156: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	21,  // 157: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	23,  // 158: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	24,  // 159: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	11,  // 160: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	14,  // 161: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	26,  // 162: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	28,  // 163: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	33,  // 164: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	34,  // 165: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	35,  // 166: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	37,  // 167: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	39,  // 168: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	42,  // 169: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	52,  // 170: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	54,  // 171: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	54,  // 172: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	57,  // 173: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	58,  // 174: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	50,  // 175: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	44,  // 176: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 177: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 178: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	48,  // 179: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	54,  // 180: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	54,  // 181: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	63,  // 182: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	75,  // 183: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	75,  // 184: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	75,  // 185: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	80,  // 186: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	80,  // 187: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	80,  // 188: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	79,  // 189: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	70,  // 190: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	72,  // 191: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	83,  // 192: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	81,  // 193: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	82,  // 194: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	65,  // 195: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	68,  // 196: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	69,  // 197: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	75,  // 198: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	87,  // 199: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	89,  // 200: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	79,  // 201: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	91,  // 202: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	94,  // 203: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	95,  // 204: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	96,  // 205: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	80,  // 206: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	99,  // 207: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	100, // 208: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	102, // 209: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	104, // 210: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	105, // 211: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	107, // 212: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	108, // 213: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	109, // 214: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	109, // 215: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	111, // 216: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	120, // 217: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	127, // 218: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	129, // 219: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	131, // 220: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	123, // 221: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	125, // 222: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	132, // 223: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	133, // 224: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	116, // 225: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	118, // 226: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	114, // 227: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	142, // 228: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	144, // 229: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	145, // 230: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	137, // 231: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	138, // 232: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	140, // 233: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	147, // 234: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	149, // 235: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	150, // 236: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	134, // 237: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	136, // 238: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	6,   // 239: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	10,  // 240: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 241: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	18,  // 242: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	158, // 243: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	22,  // 244: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	22,  // 245: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	25,  // 246: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	25,  // 247: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	12,  // 248: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	15,  // 249: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	27,  // 250: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	29,  // 251: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 252: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 253: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 254: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 255: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	40,  // 256: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 257: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	53,  // 258: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	156, // 259: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	55,  // 260: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	22,  // 261: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	59,  // 262: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	51,  // 263: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	45,  // 264: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	22,  // 265: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 266: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	49,  // 267: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	60,  // 268: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	62,  // 269: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	64,  // 270: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	76,  // 271: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	77,  // 272: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	78,  // 273: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	166, // 274: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	167, // 275: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	168, // 276: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	22,  // 277: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	71,  // 278: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	73,  // 279: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	84,  // 280: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	22,  // 281: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	22,  // 282: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	66,  // 283: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	22,  // 284: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	22,  // 285: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	86,  // 286: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	88,  // 287: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	90,  // 288: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	22,  // 289: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	92,  // 290: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	22,  // 291: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	22,  // 292: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	97,  // 293: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	173, // 294: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	22,  // 295: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	101, // 296: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	103, // 297: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	174, // 298: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	106, // 299: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	174, // 300: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	174, // 301: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	110, // 302: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	176, // 303: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	112, // 304: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	121, // 305: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	128, // 306: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	130, // 307: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	22,  // 308: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	124, // 309: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	126, // 310: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	133, // 311: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	22,  // 312: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	117, // 313: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	119, // 314: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	115, // 315: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	143, // 316: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	22,  // 317: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	146, // 318: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	22,  // 319: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	139, // 320: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	141, // 321: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	148, // 322: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	151, // 323: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	22,  // 324: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	135, // 325: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	22,  // 326: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	239, // [239:327] is the sub-list for method output_type
-	151, // [151:239] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	154, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	6,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
+	8,   // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	156, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	9,   // 9: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
+	154, // 10: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	155, // 11: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	8,   // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	156, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	157, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	14,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
+	155, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	155, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	158, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	17,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
+	156, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	158, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	155, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	159, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	156, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	158, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	155, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	156, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	30,  // 28: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	158, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	155, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	160, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	157, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	156, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	158, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	30,  // 35: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	156, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	158, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	161, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	162, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	32,  // 40: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	33,  // 41: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	156, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	161, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	31,  // 44: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
+	163, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	164, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	0,   // 47: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
+	164, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	161, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	161, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	165, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	156, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	8,   // 53: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	156, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	158, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	42,  // 56: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	156, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	161, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	162, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	163, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	158, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	9,   // 62: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	156, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	155, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	156, // 65: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	157, // 66: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	158, // 67: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	155, // 68: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	157, // 69: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	156, // 70: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	158, // 71: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	57,  // 72: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	161, // 73: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	155, // 74: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	62,  // 75: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	32,  // 76: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	156, // 77: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	161, // 78: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	158, // 79: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	68,  // 80: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	156, // 81: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	161, // 82: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	75,  // 83: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	156, // 84: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	156, // 85: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	166, // 86: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	158, // 87: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	167, // 88: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	156, // 89: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	168, // 90: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	156, // 91: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	169, // 92: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	156, // 93: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	158, // 94: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	170, // 95: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	158, // 96: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	86,  // 97: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	156, // 98: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	171, // 99: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	156, // 100: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	158, // 101: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	172, // 102: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	156, // 103: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	158, // 104: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	94,  // 105: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	156, // 106: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	173, // 107: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	158, // 108: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	99,  // 109: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	156, // 110: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	174, // 111: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	161, // 112: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	153, // 113: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	175, // 114: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	158, // 115: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	175, // 116: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	156, // 117: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	155, // 118: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	158, // 119: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	176, // 120: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	177, // 121: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	156, // 122: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	154, // 123: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	114, // 124: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	156, // 125: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	161, // 126: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	161, // 127: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	161, // 128: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	178, // 129: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	158, // 130: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	179, // 131: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	156, // 132: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	162, // 133: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	123, // 134: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	161, // 135: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	161, // 136: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	155, // 137: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	161, // 138: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	180, // 139: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	161, // 140: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	162, // 141: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	181, // 142: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	161, // 143: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	155, // 144: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	161, // 145: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	182, // 146: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	155, // 147: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	183, // 148: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	184, // 149: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	155, // 150: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	183, // 151: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	5,   // 152: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	10,  // 153: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	1,   // 154: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	18,  // 155: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	20,  // 156: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	21,  // 157: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	22,  // 158: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	24,  // 159: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	25,  // 160: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	12,  // 161: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	15,  // 162: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	27,  // 163: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	29,  // 164: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	34,  // 165: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	35,  // 166: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	36,  // 167: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	38,  // 168: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	40,  // 169: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	43,  // 170: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	53,  // 171: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	55,  // 172: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 173: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	58,  // 174: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	59,  // 175: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	51,  // 176: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	45,  // 177: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	47,  // 178: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	48,  // 179: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	49,  // 180: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	55,  // 181: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 182: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	64,  // 183: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	76,  // 184: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	76,  // 185: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	76,  // 186: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	81,  // 187: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	81,  // 188: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	81,  // 189: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	80,  // 190: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	71,  // 191: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	73,  // 192: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	84,  // 193: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	82,  // 194: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	83,  // 195: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	66,  // 196: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	69,  // 197: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	70,  // 198: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	76,  // 199: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	88,  // 200: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	90,  // 201: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	80,  // 202: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	92,  // 203: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	95,  // 204: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	96,  // 205: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	97,  // 206: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	81,  // 207: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	100, // 208: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	101, // 209: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	103, // 210: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	105, // 211: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	106, // 212: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	108, // 213: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	109, // 214: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	110, // 215: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	110, // 216: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	112, // 217: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	121, // 218: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	128, // 219: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	130, // 220: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	132, // 221: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	124, // 222: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	126, // 223: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	133, // 224: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	134, // 225: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	117, // 226: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	119, // 227: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	115, // 228: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	143, // 229: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	145, // 230: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	146, // 231: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	138, // 232: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	139, // 233: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	141, // 234: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	148, // 235: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	150, // 236: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	151, // 237: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	135, // 238: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	137, // 239: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	7,   // 240: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	11,  // 241: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 242: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	19,  // 243: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	159, // 244: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	23,  // 245: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	23,  // 246: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	26,  // 247: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	26,  // 248: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	13,  // 249: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	16,  // 250: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	28,  // 251: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	30,  // 252: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	37,  // 253: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	37,  // 254: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	37,  // 255: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 256: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	41,  // 257: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	44,  // 258: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	54,  // 259: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	157, // 260: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	56,  // 261: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	23,  // 262: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	60,  // 263: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	52,  // 264: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	46,  // 265: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	23,  // 266: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	37,  // 267: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	50,  // 268: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	61,  // 269: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	63,  // 270: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	65,  // 271: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	77,  // 272: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	78,  // 273: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	79,  // 274: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	167, // 275: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	168, // 276: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	169, // 277: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	23,  // 278: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	72,  // 279: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	74,  // 280: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	85,  // 281: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	23,  // 282: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	23,  // 283: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	67,  // 284: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	23,  // 285: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	23,  // 286: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	87,  // 287: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	89,  // 288: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	91,  // 289: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	23,  // 290: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	93,  // 291: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	23,  // 292: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	23,  // 293: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	98,  // 294: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	174, // 295: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	23,  // 296: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	102, // 297: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	104, // 298: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	175, // 299: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	107, // 300: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	175, // 301: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	175, // 302: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	111, // 303: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	177, // 304: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	113, // 305: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	122, // 306: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	129, // 307: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	131, // 308: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	23,  // 309: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	125, // 310: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	127, // 311: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	134, // 312: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	23,  // 313: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	118, // 314: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	120, // 315: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	116, // 316: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	144, // 317: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	23,  // 318: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	147, // 319: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	23,  // 320: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	140, // 321: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	142, // 322: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	149, // 323: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	152, // 324: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	23,  // 325: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	136, // 326: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	23,  // 327: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	240, // [240:328] is the sub-list for method output_type
+	152, // [152:240] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -11441,40 +11520,40 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_pool_proto_init()
 	file_provisionr_v1_vpn_proto_init()
 	file_provisionr_v1_workflow_proto_init()
-	file_provisionr_v1_services_proto_msgTypes[17].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[26].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[52].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[58].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[18].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[27].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[53].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[59].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[75].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[76].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[77].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[83].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[87].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[91].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[96].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[102].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[109].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[111].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[78].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[84].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[88].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[92].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[97].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[110].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[112].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[142].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[147].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[143].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[148].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   152,
+			NumMessages:   153,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

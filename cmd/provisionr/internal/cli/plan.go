@@ -162,6 +162,9 @@ func writeChanges(w io.Writer, changes []*provisionrv1.Change) {
 		for _, m := range c.Machines {
 			fmt.Fprintf(w, "  machine: %s\n", clean(m))
 		}
+		for _, line := range c.Effects {
+			fmt.Fprintf(w, "  effect: %s\n", clean(line))
+		}
 		for _, line := range c.Interrupts {
 			fmt.Fprintln(w, yellow.paint("  interrupts: "+clean(line), on))
 		}

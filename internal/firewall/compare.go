@@ -1,0 +1,268 @@
+package firewall
+
+import (
+	"cmp"
+	"maps"
+	"math/big"
+	"net/netip"
+	"slices"
+)
+
+// Side is a policy with the world in which it applies.
+type Side struct {
+	Policy Policy
+	World  World
+	// VPN is the range of the pool's VPN, or the zero Prefix without one.
+	VPN netip.Prefix
+}
+
+// Traffic is a set of connections with one source.
+type Traffic struct {
+	Protocol Protocol
+	Ports    []Ports
+	// Source has the kind Any, Range, Pool, Machine or VPN.
+	Source Source
+}
+
+// Gained returns the TCP and UDP traffic that to admits and from does not. Swap the arguments for what is lost. Only the effect counts:
+// the names, order and spelling of rules do not.
+//
+// Each connection is listed once, under the widest source that gains it. If a rule for 10.0.0.0/8 becomes a rule for any, the
+// source is Any although 10.0.0.0/8 gains nothing, and a pool is listed only for what its addresses do not gain anyway.
+func Gained(from, to Side) (gained []Traffic) {
+	for _, protocol := range []Protocol{TCP, UDP} {
+		c := comparison{protocol: protocol, parts: slices.Concat(from.Policy, to.Policy).Ports(protocol)}
+		c.from, c.to = c.compile(from), c.compile(to)
+		gained = append(gained, c.gained()...)
+	}
+	return gained
+}
+
+// comparison compares two policies for one protocol. A set of ports is a number with one bit for each of the parts.
+type comparison struct {
+	protocol Protocol
+	parts    []Ports
+	from, to compiled
+}
+
+// compiled has the ports that a policy allows and drops by source. All sources are ranges, pools, machines or the VPN.
+type compiled struct {
+	Side
+	by map[Source]verdict
+}
+
+type verdict struct{ allow, drop *big.Int }
+
+func (v verdict) with(other verdict) verdict {
+	return verdict{union(v.allow, other.allow), union(v.drop, other.drop)}
+}
+
+// admitted relies on the order of a [Policy], in which drop rules come first.
+func (v verdict) admitted() *big.Int { return minus(v.allow, v.drop) }
+
+// none is the empty set, for which nil stands too. Sets are never changed once made.
+var none = new(big.Int)
+
+func union(a, b *big.Int) *big.Int { return new(big.Int).Or(cmp.Or(a, none), cmp.Or(b, none)) }
+func minus(a, b *big.Int) *big.Int { return new(big.Int).AndNot(cmp.Or(a, none), cmp.Or(b, none)) }
+
+func (c *comparison) compile(side Side) compiled {
+	out := compiled{side, map[Source]verdict{}}
+	for _, r := range side.Policy {
+		if r.Protocol != c.protocol && r.Protocol != All {
+			continue
+		}
+		v := verdict{allow: c.portSet(r.Ports)}
+		if r.Drop {
+			v = verdict{drop: v.allow}
+		}
+		for _, written := range r.From {
+			for _, s := range side.expand(written) {
+				out.by[s] = out.by[s].with(v)
+			}
+		}
+	}
+	return out
+}
+
+// portSet returns the set of a rule's ports. A rule without any has all.
+func (c *comparison) portSet(ports []Ports) *big.Int {
+	if len(ports) == 0 {
+		ports = []Ports{AllPorts}
+	}
+	part := func(port uint16) uint {
+		i, _ := slices.BinarySearchFunc(c.parts, port, func(p Ports, port uint16) int { return cmp.Compare(p.Last, port) })
+		return uint(i)
+	}
+	set, one := new(big.Int), big.NewInt(1)
+	for _, p := range ports {
+		set.Or(set, new(big.Int).Sub(new(big.Int).Lsh(one, part(p.Last)+1), new(big.Int).Lsh(one, part(p.First))))
+	}
+	return set
+}
+
+// expand resolves a source to those that [compiled] knows.
+func (s Side) expand(written Source) (all []Source) {
+	switch written.Kind {
+	case Any:
+		return []Source{span(everywhere4), span(everywhere6)}
+	case Network:
+		if s.World.Network.IsValid() {
+			all = append(all, span(s.World.Network))
+		}
+	case Self, Pool, Role:
+		for _, p := range s.World.pools(written) {
+			all = append(all, Source{Kind: Pool, Name: p.Name})
+		}
+	case VPN:
+		if s.VPN.IsValid() {
+			all = append(all, written)
+		}
+	default:
+		all = append(all, written)
+	}
+	return all
+}
+
+func span(p netip.Prefix) Source { return Source{Kind: Range, Range: p} }
+
+// region is the addresses of a range that lie in none of the smaller ranges of the comparison. The rules treat them alike.
+type region struct {
+	netip.Prefix
+	// from and to sum up the rules for this range and those around it.
+	from, to verdict
+	// listed are the ports that the result lists for this range or one around it.
+	listed *big.Int
+}
+
+func (c *comparison) gained() (all []Traffic) {
+	list := func(s Source, ports *big.Int) {
+		if ports.Sign() != 0 {
+			all = append(all, Traffic{Protocol: c.protocol, Ports: c.portsOf(ports), Source: s})
+		}
+	}
+	senders := c.senders()
+	ranges := c.ranges(senders)
+	var regions, around []region
+	for i, p := range ranges {
+		for len(around) > 0 && !around[len(around)-1].Overlaps(p) {
+			around = around[:len(around)-1]
+		}
+		var r region
+		if len(around) > 0 {
+			r = around[len(around)-1]
+		}
+		r.Prefix, r.from, r.to = p, r.from.with(c.from.by[span(p)]), r.to.with(c.to.by[span(p)])
+		if !filled(p, ranges[i+1:]) {
+			ports := minus(minus(r.to.admitted(), r.from.admitted()), r.listed)
+			list(span(p), ports)
+			r.listed = union(r.listed, ports)
+			regions = append(regions, r)
+		}
+		around = append(around, r)
+	}
+	all = joinFamilies(all)
+	for _, s := range senders {
+		ports := c.gainedBy(s, regions)
+		if s.Kind == Machine {
+			ports = minus(ports, c.gainedBy(poolOf(s), regions))
+		}
+		list(s, ports)
+	}
+	return all
+}
+
+// senders returns the sources other than ranges that either policy mentions, in a fixed order.
+func (c *comparison) senders() []Source {
+	all := slices.Concat(slices.Collect(maps.Keys(c.from.by)), slices.Collect(maps.Keys(c.to.by)))
+	all = slices.DeleteFunc(all, func(s Source) bool { return s.Kind == Range })
+	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
+	return slices.Compact(all)
+}
+
+// ranges returns those that the policies mention or the senders live in. Each is followed by the ranges inside it.
+func (c *comparison) ranges(senders []Source) []netip.Prefix {
+	all := slices.Clone(everywhere)
+	for _, side := range []compiled{c.from, c.to} {
+		for s := range side.by {
+			all = append(all, s.Range)
+		}
+	}
+	for _, s := range senders {
+		all = append(all, c.home(s))
+	}
+	all = slices.DeleteFunc(all, func(p netip.Prefix) bool { return !p.IsValid() })
+	slices.SortFunc(all, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
+	return slices.Compact(all)
+}
+
+// filled reports whether the ranges at the start of next, which lie inside p, leave none of its addresses.
+func filled(p netip.Prefix, next []netip.Prefix) bool {
+	end := slices.IndexFunc(next, func(q netip.Prefix) bool { return !q.Overlaps(p) })
+	if end >= 0 {
+		next = next[:end]
+	}
+	return len(without(p, next)) == 0
+}
+
+// home returns the range of a sender's addresses, or the zero Prefix if it may have any.
+func (c *comparison) home(s Source) netip.Prefix {
+	if s.Kind == VPN {
+		return cmp.Or(c.to.VPN, c.from.VPN)
+	}
+	p, _ := c.to.World.Peer(poolOf(s).Name)
+	return p.Network
+}
+
+// poolOf returns the pool of a machine, and any other source itself.
+func poolOf(s Source) Source {
+	if s.Kind != Machine {
+		return s
+	}
+	pool, _ := SplitSlot(s.Name)
+	return Source{Kind: Pool, Name: pool}
+}
+
+// gainedBy returns what a sender gains at any of its possible addresses, beyond what is listed for them.
+func (c *comparison) gainedBy(s Source, regions []region) *big.Int {
+	from, to := c.from.by[s].with(c.from.by[poolOf(s)]), c.to.by[s].with(c.to.by[poolOf(s)])
+	home, ports := c.home(s), none
+	for _, r := range regions {
+		if !home.IsValid() || home.Bits() <= r.Bits() && home.Overlaps(r.Prefix) {
+			ports = union(ports, minus(minus(to.with(r.to).admitted(), from.with(r.from).admitted()), r.listed))
+		}
+	}
+	return ports
+}
+
+// portsOf returns a set as ranges that do not touch.
+func (c *comparison) portsOf(set *big.Int) (ports []Ports) {
+	for i, p := range c.parts {
+		switch n := len(ports); {
+		case set.Bit(i) == 0:
+		case n > 0 && ports[n-1].Last+1 == p.First:
+			ports[n-1].Last = p.Last
+		default:
+			ports = append(ports, p)
+		}
+	}
+	return ports
+}
+
+// joinFamilies replaces equal entries for all of IPv4 and all of IPv6 by one for any.
+func joinFamilies(all []Traffic) []Traffic {
+	v6 := slices.IndexFunc(all, func(t Traffic) bool { return t.Source.Range == everywhere6 })
+	if v6 <= 0 || all[0].Source.Range != everywhere4 || !slices.Equal(all[0].Ports, all[v6].Ports) {
+		return all
+	}
+	all[0].Source = Source{Kind: Any}
+	return slices.Delete(all, v6, v6+1)
+}
+
+// Outbound returns the policy for connections that the machines open. From holds their destinations.
+func (f Firewall) Outbound() Policy {
+	if f.Disabled || len(f.Egress) == 0 {
+		return Policy{{Protocol: All, From: anyone}}
+	}
+	return f.Egress
+}

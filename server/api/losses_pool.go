@@ -1,0 +1,252 @@
+package api
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/tmpl"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// accounts lists the access that accounts on a pool's machines lose and gain.
+func (l *listing) accounts(was, is *provisionrv1.PoolSpec) {
+	before, listed := byKey(was.GetUsers(), (*provisionrv1.UserAccount).GetName), byKey(is.GetUsers(), (*provisionrv1.UserAccount).GetName)
+	for _, u := range slices.Concat(was.GetUsers(), missing(is.GetUsers(), was.GetUsers(), (*provisionrv1.UserAccount).GetName)) {
+		name := u.GetName()
+		switch old, now := before[name], listed[name]; {
+		case old.GetAbsent() && (now == nil || now.GetAbsent()):
+		case now == nil:
+			l.add("account %s is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept", name)
+		case now.GetAbsent():
+			l.add("account %s is deleted; its home directory is kept", name)
+		default:
+			l.account(old, now)
+		}
+	}
+	for _, g := range missing(was.GetGroups(), is.GetGroups(), (*provisionrv1.Group).GetName) {
+		if !g.GetAbsent() {
+			l.add("group %s is deleted, unless an account still uses it", g.GetName())
+		}
+	}
+	for _, name := range newlyAbsent(was.GetGroups(), is.GetGroups(), (*provisionrv1.Group).GetName) {
+		l.add("group %s is deleted", name)
+	}
+}
+
+// account compares two versions of an account that stays. was is nil for a new one.
+func (l *listing) account(was, is *provisionrv1.UserAccount) {
+	name := is.GetName()
+	if keys := missing(was.GetSshKeys(), is.GetSshKeys(), itself); len(keys) > 0 {
+		l.add("account %s loses %d of %d ssh keys", name, len(keys), len(was.GetSshKeys()))
+	}
+	if is.GetExclusiveKeys() && !was.GetExclusiveKeys() {
+		l.add("account %s loses the ssh keys that the manifest does not list", name)
+	}
+	if keys := missing(is.GetSshKeys(), was.GetSshKeys(), itself); len(keys) > 0 {
+		l.add("account %s gains %s", name, counted(len(keys), "ssh key"))
+	}
+	switch {
+	case was.GetAdmin() && !is.GetAdmin():
+		l.add("account %s is no longer an admin", name)
+	case is.GetAdmin() && !was.GetAdmin():
+		l.add("account %s becomes an admin", name)
+	}
+	l.some("account "+name+" can no longer run as root:", missing(was.GetSudo(), is.GetSudo(), itself))
+	l.some("account "+name+" can now run as root:", missing(is.GetSudo(), was.GetSudo(), itself))
+	l.some("account "+name+" leaves groups:", missing(was.GetGroups(), is.GetGroups(), itself))
+	l.some("account "+name+" joins groups:", missing(is.GetGroups(), was.GetGroups(), itself))
+}
+
+// some adds a line that ends in a list, unless that is empty.
+func (l *listing) some(text string, items []string) {
+	if len(items) > 0 {
+		l.add("%s %s", text, strings.Join(items, ", "))
+	}
+}
+
+// newlyAbsent returns the keys of the items that is asks to remove, and was did not.
+func newlyAbsent[T interface{ GetAbsent() bool }](was, is []T, key func(T) string) (keys []string) {
+	before := byKey(was, key)
+	for _, item := range is {
+		if item.GetAbsent() && !before[key(item)].GetAbsent() {
+			keys = append(keys, key(item))
+		}
+	}
+	return keys
+}
+
+// access lists the ways to a pool's machines that open or close, apart from accounts and firewall rules.
+func (l *listing) access(was, is *provisionrv1.PoolSpec) {
+	if is.GetSsh().GetPasswordLogin() && !was.GetSsh().GetPasswordLogin() {
+		l.add("ssh accepts passwords")
+	}
+	switch before, now := was.GetSsh().GetCertificatesDisabled(), is.GetSsh().GetCertificatesDisabled(); {
+	case now && !before:
+		l.add("ssh no longer accepts the cluster's certificates")
+	case before && !now:
+		l.add("ssh accepts the cluster's certificates")
+	}
+	l.some("ssh settings return to their defaults:", removedKeys(was.GetSsh().GetSettings(), is.GetSsh().GetSettings()))
+
+	before, now := was.GetPlacement(), is.GetPlacement()
+	public := func(p *provisionrv1.Placement) bool { return p.GetPublicAddress() || len(p.GetPublicAddresses()) > 0 }
+	if public(now) && !public(before) {
+		l.add("the machines get public addresses")
+	}
+	if now.GetIpv6() && !before.GetIpv6() {
+		l.add("the machines get IPv6 addresses, which may be public")
+	}
+	if identity := now.GetIdentity(); identity != "" && identity != before.GetIdentity() {
+		l.add("the machines get the permissions of the cloud identity %s", identity)
+	}
+	l.some("the cloud also admits what these firewall groups do:", missing(now.GetFirewallGroups(), before.GetFirewallGroups(), itself))
+
+	if left, joined := was.GetVpn().GetName(), is.GetVpn().GetName(); left != joined && left != "" {
+		l.add("the machines leave vpn %s and lose their addresses in it", left)
+	}
+	if vpn := is.GetVpn(); vpn.GetName() != "" && vpn.GetName() != was.GetVpn().GetName() {
+		l.add("the machines become reachable through vpn %s", vpn.GetName())
+	}
+	switch before, now := was.GetVpn().GetGateway(), is.GetVpn().GetGateway(); {
+	case now && !before:
+		l.add("the machines forward traffic from vpn %s to its routes", is.GetVpn().GetName())
+	case before && !now:
+		l.add("the machines no longer forward traffic from vpn %s to its routes", was.GetVpn().GetName())
+	}
+}
+
+func removedKeys(was, is map[string]string) []string {
+	return missing(slices.Sorted(maps.Keys(was)), slices.Collect(maps.Keys(is)), itself)
+}
+
+// safeguards lists those that a pool gives up.
+func (l *listing) safeguards(was, is *provisionrv1.PoolSpec) {
+	if was.GetRollout().GetMustDrain() && !is.GetRollout().GetMustDrain() {
+		l.add("rollout.mustDrain is removed: machines are deleted even if they have not drained")
+	}
+	if was.GetRollout().GetPause() && !is.GetRollout().GetPause() {
+		l.add("rollout.pause is removed: this change and later ones reach all machines without approval")
+	}
+	if before, now := was.GetSafety().GetKeepAtLeast(), is.GetSafety().GetKeepAtLeast(); now < before {
+		l.add("safety.keepAtLeast falls from %d to %d", before, now)
+	}
+	if before, now := was.GetOsPolicy().GetSelinux(), is.GetOsPolicy().GetSelinux(); now != before && now != "" && now != "enforcing" {
+		l.add("SELinux becomes %s", now)
+	}
+	if before, now := was.GetOsPolicy().GetApparmor(), is.GetOsPolicy().GetApparmor(); now != before && now == "disabled" {
+		l.add("AppArmor is disabled")
+	}
+}
+
+// software lists the services, files and packages that machines lose.
+func (l *listing) software(was, is *provisionrv1.PoolSpec) {
+	services := byKey(was.GetServices(), (*provisionrv1.Service).GetName)
+	stopped := func(s *provisionrv1.Service) bool { return s.GetState() == "stopped" || s.GetMasked() }
+	for _, s := range missing(was.GetServices(), is.GetServices(), (*provisionrv1.Service).GetName) {
+		switch {
+		case s.Content != nil:
+			l.add("service %s is stopped and its unit deleted", s.GetName())
+		case s.Override != nil:
+			l.add("service %s loses its override", s.GetName())
+		}
+	}
+	for _, s := range is.GetServices() {
+		old := services[s.GetName()]
+		if stopped(s) && !stopped(old) {
+			l.add("service %s is stopped", s.GetName())
+		}
+		if old.GetContent() != "" && s.Content == nil {
+			l.add("service %s loses its unit; the original, if any, is restored", s.GetName())
+		}
+		if old.GetOverride() != "" && s.Override == nil {
+			l.add("service %s loses its override", s.GetName())
+		}
+		if old != nil && old.GetInitialize().GetEpoch() < s.GetInitialize().GetEpoch() {
+			l.add("service %s starts empty if %s has no data", s.GetName(), s.GetInitialize().GetCreates())
+		}
+	}
+	l.files(was.GetFiles(), is.GetFiles())
+	for _, d := range missing(was.GetDownloads(), is.GetDownloads(), (*provisionrv1.Download).GetPath) {
+		l.add("download %s is removed; the original, if any, is restored", d.GetPath())
+	}
+	for _, name := range newlyAbsent(was.GetPackages(), is.GetPackages(), (*provisionrv1.Package).GetName) {
+		l.add("package %s is removed", name)
+	}
+	for _, r := range missing(was.GetRepositories(), is.GetRepositories(), (*provisionrv1.Repository).GetName) {
+		l.add("repository %s is removed; its packages get no more updates", r.GetName())
+	}
+}
+
+func (l *listing) files(was, is []*provisionrv1.File) {
+	for _, f := range missing(was, is, (*provisionrv1.File).GetPath) {
+		if !f.GetAbsent() {
+			l.add("file %s is removed; the original, if any, is restored", f.GetPath())
+		}
+	}
+	for _, path := range newlyAbsent(was, is, (*provisionrv1.File).GetPath) {
+		l.add("file %s is deleted", path)
+	}
+	before := byKey(was, (*provisionrv1.File).GetPath)
+	for _, f := range is {
+		old := before[f.GetPath()]
+		if old == nil || old.GetAbsent() || f.GetAbsent() || f.GetLink() != "" {
+			continue
+		}
+		// Execute bits give nobody the content.
+		if from, to := modeOf(old), modeOf(f); to&^from&0o6066 != 0 {
+			l.add("file %s is opened to more accounts: its mode changes from %04o to %04o", f.GetPath(), from, to)
+		}
+	}
+}
+
+// modeOf returns the mode that a file has if the agent has created it.
+func modeOf(f *provisionrv1.File) uint64 {
+	standard := "644"
+	switch {
+	case f.GetDirectory():
+		standard = "755"
+	case f.GetSecret() != "" || len(tmpl.Secrets(f.GetTemplate())) > 0:
+		standard = "600"
+	}
+	mode, _ := strconv.ParseUint(cmp.Or(f.GetMode(), standard), 8, 12) // Validation has checked it.
+	return mode
+}
+
+// system lists what the machines' operating system loses.
+func (l *listing) system(was, is *provisionrv1.PoolSpec) {
+	for _, f := range missing(was.GetFilesystems(), is.GetFilesystems(), (*provisionrv1.Filesystem).GetPath) {
+		l.add("file system %s is unmounted; its data is kept", f.GetPath())
+	}
+	if was.GetSwap() != nil && is.GetSwap() == nil {
+		l.add("the swap file is removed")
+	}
+	for _, name := range newlyAbsent(was.GetModules(), is.GetModules(), (*provisionrv1.KernelModule).GetName) {
+		l.add("module %s is unloaded", name)
+	}
+	for _, m := range missing(was.GetModules(), is.GetModules(), (*provisionrv1.KernelModule).GetName) {
+		if m.GetAbsent() {
+			l.add("module %s can be loaded again", m.GetName())
+		} else {
+			l.add("module %s is no longer loaded at boot", m.GetName())
+		}
+	}
+	l.some("kernel parameters return to their original values:", removedKeys(was.GetSysctl(), is.GetSysctl()))
+	for _, address := range missing(was.GetNetworking().GetAddresses(), is.GetNetworking().GetAddresses(), itself) {
+		l.add("address %s is removed", address)
+	}
+	for _, r := range missing(was.GetNetworking().GetRoutes(), is.GetNetworking().GetRoutes(), (*provisionrv1.Route).GetTo) {
+		l.add("the route to %s is removed", r.GetTo())
+	}
+	if was.GetTransparentHugePages() != "" && is.GetTransparentHugePages() == "" {
+		l.add("transparent huge pages return to the image's setting at the next boot")
+	}
+	if was.GetTimezone() != "" && is.GetTimezone() == "" {
+		l.add("time zone %s is removed; the original setting is restored", was.GetTimezone())
+	}
+	if was.GetLocale() != "" && is.GetLocale() == "" {
+		l.add("locale %s is removed; the original setting is restored", was.GetLocale())
+	}
+}

@@ -1,0 +1,231 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/tmpl"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/state"
+	"google.golang.org/protobuf/proto"
+)
+
+// neighbours finds what the changes of one request do through other objects: to the pools that refer to a changed pool, live in a
+// changed network or share a VPN. Firewalls are here too, because their rules name such objects.
+type neighbours struct {
+	before, after *state.Snapshot
+	// sees reports whether the caller may know of a pool, and gone whether the caller has hung up.
+	sees func(pool string) bool
+	gone func() bool
+	// uses returns the references of all pools by what they refer to.
+	uses func() map[firewall.Source][]use
+	// compared are the pools whose firewall an earlier change has covered. originsTold is the same for the cluster's zones.
+	compared    map[string]bool
+	originsTold bool
+}
+
+// use is a part of a pool that depends on the machines of a pool or role.
+type use struct {
+	pool string
+	// follows is what happens when those machines change, and loses what happens when they are gone.
+	follows, loses string
+}
+
+func newNeighbours(ctx context.Context, before, after *state.Snapshot) *neighbours {
+	return &neighbours{
+		before: before, after: after, compared: map[string]bool{},
+		sees: func(pool string) bool { return auth.Sees(ctx, pool) }, gone: func() bool { return ctx.Err() != nil },
+		uses: sync.OnceValue(func() map[firewall.Source][]use {
+			all := map[firewall.Source][]use{}
+			for p := range after.Pools() {
+				addUses(all, p)
+			}
+			return all
+		}),
+	}
+}
+
+// addUses adds a pool's references, including those to itself.
+func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
+	name, spec := p.GetMetadata().GetName(), p.GetSpec()
+	add := func(target firewall.Source, follows, loses string) {
+		all[target] = append(all[target], use{name, follows, loses})
+	}
+	for _, f := range spec.GetFiles() {
+		listed := tmpl.Pools(f.GetTemplate())
+		if strings.Contains(f.GetTemplate(), ".Members") {
+			listed = append(listed, name)
+		}
+		for _, pool := range listed {
+			restarts := restartedBy(spec, f.GetPath())
+			add(poolSource(pool), "file "+f.GetPath()+" is rendered again"+restarts, "file "+f.GetPath()+" no longer lists these machines"+restarts)
+		}
+	}
+	for _, s := range spec.GetServices() {
+		for _, w := range s.GetWaitFor() {
+			add(poolSource(w.GetPool()), "", "service "+s.GetName()+" cannot start any more, because it waits for this pool")
+		}
+	}
+	rules, _ := firewall.Parse(spec.GetFirewall()) // Validation has checked it.
+	for _, r := range slices.Concat(rules.Rules, rules.Egress) {
+		for _, s := range r.From {
+			switch s.Kind {
+			case firewall.Self:
+				s = poolSource(name)
+			case firewall.Machine:
+				pool, _ := firewall.SplitSlot(s.Name)
+				s = poolSource(pool)
+			}
+			if s.Kind == firewall.Pool || s.Kind == firewall.Role {
+				add(s, "firewall rule "+r.Name+" follows these machines", "firewall rule "+r.Name+" no longer matches these machines")
+			}
+		}
+	}
+}
+
+func poolSource(name string) firewall.Source { return firewall.Source{Kind: firewall.Pool, Name: name} }
+
+// restartedBy names the services that restart when a file changes, as the end of a sentence.
+func restartedBy(spec *provisionrv1.PoolSpec, path string) string {
+	var names []string
+	for _, s := range spec.GetServices() {
+		if slices.ContainsFunc(s.GetRestartOn(), func(on string) bool { return on == path || strings.HasPrefix(path, strings.TrimSuffix(on, "/")+"/") }) {
+			names = append(names, s.GetName())
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return ", which restarts " + strings.Join(names, ", ")
+}
+
+// usesOf returns the references to some roles and, unless it is "", to a pool.
+func (n *neighbours) usesOf(pool string, roles []string) []use {
+	all := slices.Clone(n.uses()[poolSource(pool)])
+	for _, role := range roles {
+		all = append(all, n.uses()[firewall.Source{Kind: firewall.Role, Name: role}]...)
+	}
+	return all
+}
+
+// describe adds the losses and effects of a change that creates or updates an object. turnover says that machines come or go.
+func (n *neighbours) describe(c *provisionrv1.Change, turnover bool) {
+	switch c.Kind {
+	case "Pool":
+		n.changePool(c, turnover)
+	case "Network":
+		n.changeShared(c, func(p *provisionrv1.Pool) bool { return n.after.NetworkOf(p).GetMetadata().GetName() == c.Name })
+		n.changeOrigins(c)
+	case "Vpn":
+		n.changeShared(c, func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == c.Name })
+		n.changeOrigins(c)
+	case "VpnPeer":
+		n.changePeers(c, n.before.VpnPeer(c.Name).GetSpec().GetVpn(), n.after.VpnPeer(c.Name).GetSpec().GetVpn())
+	case "Zone":
+		n.changeOrigins(c)
+	}
+}
+
+func (n *neighbours) changePool(c *provisionrv1.Change, turnover bool) {
+	was, is := n.before.Pool(c.Name).GetSpec(), n.after.Pool(c.Name).GetSpec()
+	n.compare(c, c.Name)
+	target, roles := "", slices.Concat(missing(was.GetRoles(), is.GetRoles(), itself), missing(is.GetRoles(), was.GetRoles(), itself))
+	if turnover || was == nil {
+		target, roles = c.Name, slices.Concat(is.GetRoles(), missing(was.GetRoles(), is.GetRoles(), itself))
+	}
+	for _, u := range n.usesOf(target, roles) {
+		n.compare(c, u.pool)
+		if u.follows != "" && n.before.Pool(u.pool) != nil {
+			c.Effects = append(c.Effects, n.line(c, u.pool, u.follows))
+		}
+	}
+	if turnover || !proto.Equal(was.GetVpn(), is.GetVpn()) {
+		n.changePeers(c, was.GetVpn().GetName(), is.GetVpn().GetName())
+	}
+	c.Effects, c.Losses = distinct(c.Effects), distinct(c.Losses)
+}
+
+// losePool adds what other pools lose with a deleted one.
+func (n *neighbours) losePool(pool *provisionrv1.Pool, c *provisionrv1.Change) {
+	for _, u := range n.usesOf(c.Name, pool.GetSpec().GetRoles()) {
+		if u.pool != c.Name {
+			c.Losses = append(c.Losses, n.line(c, u.pool, u.loses))
+		}
+	}
+	if vpn := pool.GetSpec().GetVpn(); vpn.GetGateway() || vpn.GetRelay() {
+		c.Losses = append(c.Losses, fmt.Sprintf("vpn %s loses these machines as gateways and relays", vpn.GetName()))
+	}
+	n.changePeers(c, pool.GetSpec().GetVpn().GetName(), "")
+	c.Losses = distinct(c.Losses)
+}
+
+// changeShared describes a change of settings that the pools in a network or VPN take from it.
+func (n *neighbours) changeShared(c *provisionrv1.Change, within func(*provisionrv1.Pool) bool) {
+	if !slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return strings.HasPrefix(f.GetPath(), "spec.") }) {
+		return
+	}
+	for _, pool := range n.existing(within) {
+		n.compare(c, pool)
+		c.Effects = append(c.Effects, n.line(c, pool, "all machines get the new settings at once, without a first wave or approval"))
+	}
+}
+
+// changePeers names the other pools of the VPNs that something leaves and joins.
+func (n *neighbours) changePeers(c *provisionrv1.Change, left, joined string) {
+	for _, vpn := range slices.Compact([]string{left, joined}) {
+		if vpn == "" {
+			continue
+		}
+		for _, pool := range n.existing(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == vpn }) {
+			c.Effects = append(c.Effects, n.line(c, pool, "the peers in vpn "+vpn+" change"))
+		}
+	}
+}
+
+// changeOrigins names the zones that machines start or stop asking the servers about. A new zone hides a public one of its name.
+func (n *neighbours) changeOrigins(c *provisionrv1.Change) {
+	if n.originsTold || len(n.existing(func(*provisionrv1.Pool) bool { return true })) == 0 {
+		return
+	}
+	n.originsTold = true
+	effects, was, is := (*listing)(&c.Effects), dnszone.Origins(n.before), dnszone.Origins(n.after)
+	effects.some("all machines ask the cluster for names in", missing(is, was, itself))
+	effects.some("all machines stop asking the cluster for names in", missing(was, is, itself))
+}
+
+// existing returns the names of the pools that exist already and will match.
+func (n *neighbours) existing(matches func(*provisionrv1.Pool) bool) (names []string) {
+	for p := range n.after.Pools() {
+		if name := p.GetMetadata().GetName(); n.before.Pool(name) != nil && matches(p) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// line says what a change does to a pool. Of a pool that the caller may not see, it says only that there is one.
+func (n *neighbours) line(c *provisionrv1.Change, pool, text string) string {
+	switch {
+	case c.Kind == "Pool" && c.Name == pool:
+		return text
+	case !n.sees(pool):
+		return "a pool that you cannot see is affected"
+	}
+	return "pool " + pool + ": " + text
+}
+
+// distinct removes repeated lines and keeps the order.
+func distinct(lines []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(lines, func(line string) bool {
+		repeated := seen[line]
+		seen[line] = true
+		return repeated
+	})
+}

@@ -1,0 +1,105 @@
+package api
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func (c *cluster) planned(req *provisionrv1.PlanRequest) *provisionrv1.Change {
+	c.t.Helper()
+	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(c.t.Context(), req)
+	c.ok(err)
+	return resp.Changes[0]
+}
+
+func applying(o ...*provisionrv1.Object) *provisionrv1.PlanRequest {
+	return &provisionrv1.PlanRequest{Objects: o}
+}
+
+func deleting(kind, name string) *provisionrv1.PlanRequest {
+	return &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: kind, Name: name}}}
+}
+
+func sameLines(t *testing.T, what string, got []string, want ...string) {
+	t.Helper()
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("%s (-want +got):\n%s", what, diff)
+	}
+}
+
+// shop has a pool web with two machines, and the pools lb and db, which refer to it.
+func shop(t *testing.T) *cluster {
+	c := newCluster(t)
+	c.commit(c.poolWith("web", "roles: [app]"))
+	c.machine("web", 1)
+	c.machine("web", 2)
+	c.commit(c.poolWith("lb", `files: [{path: /etc/haproxy.cfg, template: '{{ members "web" }}'}],
+		services: [{name: haproxy, restartOn: [/etc/haproxy.cfg]}]`))
+	c.commit(c.poolWith("db", `firewall: {rules: [{name: pg, ports: [5432], from: ["role:app"]}]}`))
+	return c
+}
+
+func TestPlanComparesWhatFirewallsAdmit(t *testing.T) {
+	c := shop(t)
+	losses := func(rules string) []string {
+		return c.planned(applying(c.poolWith("db", "firewall: {"+rules+"}"))).Losses
+	}
+	sameLines(t, "from any", losses(`rules: [{name: pg, ports: [5432], from: [any]}]`), "tcp 5432 is opened to everybody")
+	sameLines(t, "renamed", losses(`rules: [{name: sql, ports: [5432], from: ["pool:web"]}]`))
+	sameLines(t, "another port", losses(`rules: [{name: pg, ports: [5433], from: ["role:app"]}]`),
+		"tcp 5433 is opened to pool:web", "tcp 5432 is no longer open to pool:web")
+}
+
+func TestPlanNamesWhatARoleOpensInOtherPools(t *testing.T) {
+	c := shop(t)
+	sameLines(t, "losses", c.planned(applying(c.poolWith("intern", "roles: [app]"))).Losses, "pool db: tcp 5432 is opened to pool:intern")
+}
+
+func TestPlanNamesEffectsOnOtherPools(t *testing.T) {
+	c := shop(t)
+	larger := c.poolWith("web", "roles: [app]")
+	larger.GetPool().Spec.Size++
+	sameLines(t, "a resize", c.planned(applying(larger)).Effects,
+		"pool lb: file /etc/haproxy.cfg is rendered again, which restarts haproxy", "pool db: firewall rule pg follows these machines")
+	sameLines(t, "a change in place", c.planned(applying(c.poolWith("web", "roles: [app], timezone: UTC"))).Effects)
+}
+
+func TestPlanOfADeletionNamesWhoRefersToThePool(t *testing.T) {
+	sameLines(t, "losses", shop(t).planned(deleting("Pool", "web")).Losses,
+		"machine web-1 is deleted, with its disks",
+		"machine web-2 is deleted, with its disks",
+		"name web.provisionr.internal is removed",
+		"the machines leave name app.role.provisionr.internal",
+		"pool lb: file /etc/haproxy.cfg no longer lists these machines, which restarts haproxy",
+		"pool db: firewall rule pg no longer matches these machines")
+}
+
+func TestPlanOfADeletionThatIsRefused(t *testing.T) {
+	sameLines(t, "errors", shop(t).planned(deleting("Zone", "default")).Errors, "zone default is the cluster's default zone")
+}
+
+func TestPlanHidesOtherTeamsPools(t *testing.T) {
+	c := shop(t)
+	c.commit(c.objectWith("User", "team", "grants: [{pool: web, role: operator}]"))
+	client := provisionrv1.NewManifestServiceClient(c.dial(c.cert(pki.User, "team"), pki.DirectGRPC))
+	resp, err := client.Plan(t.Context(), deleting("Pool", "web"))
+	c.ok(err)
+	sameLines(t, "other pools", resp.Changes[0].Losses[4:], "a pool that you cannot see is affected")
+	for _, req := range []*provisionrv1.PlanRequest{deleting("Pool", "db"), deleting("Zone", "web")} {
+		if _, err := client.Plan(t.Context(), req); !errs.Is(errs.FromRPC(err), errs.Denied) {
+			t.Errorf("%v: got %v, want a denial", req, err)
+		}
+	}
+}
+
+func TestPlanListsEveryMachine(t *testing.T) {
+	c := newCluster(t)
+	if got := len(c.planned(applying(pool("web", 180))).Machines); got != 180 {
+		t.Errorf("%d lines for 180 machines", got)
+	}
+}
